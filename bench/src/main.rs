@@ -8,7 +8,7 @@ use clap::{Parser, Subcommand};
 use harness::setup::Setup;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use scenario::faults::{failover, grow, links, replace};
-use scenario::{agents, isolation, kubernetes, proxy, restart, scale, watch, workloads};
+use scenario::{agents, isolation, kubernetes, proxy, reshard, restart, scale, watch, workloads};
 use std::process::ExitCode;
 
 /// Benchmark Trimaran against etcd, ZooKeeper and Consul. Run on an otherwise idle machine.
@@ -43,6 +43,8 @@ enum Command {
     Relay(watch::relay::Args),
     /// Measure the memory usage, restart time and disk writes of a large store
     Restart(restart::Args),
+    /// Measure write latency while a keyspace changes its shards or its protocol
+    Reshard(reshard::Args),
     /// Measure the time to replace a failed node that holds 1 GiB of data
     Replace(replace::Args),
     /// Measure how costs scale with the number of shards and nodes
@@ -73,6 +75,7 @@ fn main() -> ExitCode {
         Command::Watch(args) => watch::run(&setup, args),
         Command::Relay(args) => watch::relay::run(&setup, args),
         Command::Restart(args) => restart::run(&setup, args),
+        Command::Reshard(args) => reshard::run(&setup, args),
         Command::Replace(args) => replace::run(&setup, args),
         Command::Scale(args) => scale::run(&setup, args),
         Command::Proxy(args) => proxy::run(&setup, args),

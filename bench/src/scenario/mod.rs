@@ -6,6 +6,7 @@ pub(crate) mod faults;
 pub(crate) mod isolation;
 pub(crate) mod kubernetes;
 pub(crate) mod proxy;
+pub(crate) mod reshard;
 pub(crate) mod restart;
 pub(crate) mod scale;
 pub(crate) mod watch;

@@ -179,8 +179,8 @@ impl From<client::Error> for Failure {
             )),
             client::Error::Scattered => Self::error(format!(
                 "{text}\n  \
-                 try: use a single-shard keyspace, or create the keyspace with --partition / to \
-                 keep related keys in one shard"
+                 try: use a single-shard keyspace, or keep related keys in one shard with: trimaran \
+                 keyspace set NAME --partition /"
             )),
             _ => Self::error(text),
         }

@@ -17,8 +17,9 @@ pub(crate) enum KeyspaceCommand {
     },
     /// Reshard a keyspace, or change its protocol, replica count or quota
     ///
-    /// Changing --shards, --partition or --protocol copies the keyspace into new shards. Reads
-    /// continue during the copy, but writes are delayed or rejected until it completes. If this
+    /// Changing --shards, --partition or --protocol copies the keyspace into new shards. An etcd
+    /// keyspace keeps serving reads and writes during the copy. The zookeeper and consul keyspaces
+    /// pause writes until it completes, and so does every keyspace before `upgrade finish`. If this
     /// command is interrupted, the cluster still finishes the copy.
     Set(KeyspaceSetArgs),
     /// Cancel a `keyspace set`, `recover keyspace` or `recover shards` operation that has not yet
@@ -81,7 +82,7 @@ pub(crate) struct KeyspaceSetArgs {
     #[arg(long, value_name = "NAME", groups = ["change", "shape"], value_parser = ["raft", "paxos", "zab"])]
     pub(crate) protocol: Option<String>,
     /// Number of replicas per shard
-    #[arg(long, value_name = "COUNT", group = "change", conflicts_with = "dry_run")]
+    #[arg(long, value_name = "COUNT", group = "change", conflicts_with = "dry_run", value_parser = value_parser!(u32).range(1..))]
     pub(crate) replicas: Option<u32>,
     /// Size limit for data and history, such as 1GiB, divided evenly among the shards; 0 uses the
     /// members' --quota-backend-bytes

@@ -146,6 +146,9 @@ fn one_keyspace_is_restored_into_the_running_cluster() {
     fails(cli(&at, "keyspace set default --shards 2"), "always has one shard");
     cli(&at, "keyspace set orders --shards 1").ok();
     fails(cli(&at, "keyspace set orders --shards 3"), "--yes");
+    fails(cli(&at, "keyspace set orders --shards 3 --replicas 5 --yes"), "not enough members");
+    fails(cli(&at, "keyspace set orders --shards 3 --quota 10 --yes"), "exceeds the quota of");
+    assert!(cli(&at, "keyspace set orders --shards 1").ok().contains("already has 1 shard"));
     fails(
         cli(&at, "keyspace set orders --shards 4096 --dry-run"),
         "in addition to the existing ones",

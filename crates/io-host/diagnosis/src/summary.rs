@@ -232,7 +232,7 @@ fn group_name(group: u64, keyspaces: &[Keyspace]) -> String {
             return format!("shard {number} of {}", keyspace.name);
         }
     }
-    "an unknown shard".into()
+    "a former shard".into()
 }
 
 #[cfg(test)]
@@ -246,7 +246,7 @@ mod tests {
         let orders = Keyspace { name: "orders".into(), shards, ..Keyspace::default() };
         assert_eq!(
             with_shard_names("g0, g1 goes g17: g170", &[orders]),
-            "the metadata group, keyspace default goes shard 1 of orders: an unknown shard"
+            "the metadata group, keyspace default goes shard 1 of orders: a former shard"
         );
     }
 }

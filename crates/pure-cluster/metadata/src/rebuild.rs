@@ -6,21 +6,24 @@
 //! them.
 //!
 //! ```text
-//! Uploading ---> Copying ---> Switched ---> Done
-//!     |             |
-//!     '-------------+---> Cancelled
+//! Uploading --+
+//!             +--> Copying ---> Switched ---> Done
+//! Syncing ----+
 //! ```
 //!
-//! The `Uploading` stage is skipped if there is no backup to upload. Before the old shards are
-//! copied they are *sealed*, which makes them reject writes. Until the switch, the new shards form
-//! a separate keyspace named `NAME+new`. See docs/decisions/0086-rebuilds.md.
+//! A rebuild can be cancelled in any stage before `Switched`. In the `Copying` stage, the old
+//! shards are *sealed*, which makes them reject writes. A restore first uploads its backup, and an
+//! *online* rebuild first copies almost everything in the `Syncing` stage, while writes continue.
+//! All other rebuilds start in `Copying`. Until the switch, the new shards form a separate keyspace
+//! named `NAME+new`. See docs/decisions/0086-rebuilds.md.
 
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::codec::{Codec, Read, Reader, Writer, invalid};
-use base::{GroupId, Index, KeyspaceId, NodeId, record, variants};
+use base::{GroupId, Index, KeyspaceId, NodeId, Revision, record, variants};
 use core::fmt;
+use model::Version;
 use model::transfer::{Fingerprint, TransferCursor};
 pub use placement::sizing::{DataSize, Shortfall};
 
@@ -217,9 +220,23 @@ pub enum CancelReason {
     Unreadable,
     /// The contents of the new shards did not match the source data.
     Mismatch,
+    /// An online copy could not get close enough to the writers for a short pause.
+    FellBehind,
+    /// The pause of an online rebuild exceeded its budget, or was expected to even though there was
+    /// little left to copy.
+    PauseTooLong,
 }
 
-variants!(CancelReason { 1 => Operator, 2 => Deleted, 3 => NoSpace, 4 => Stalled, 5 => Unreadable, 6 => Mismatch });
+variants! { CancelReason {
+    1 => Operator,
+    2 => Deleted,
+    3 => NoSpace,
+    4 => Stalled,
+    5 => Unreadable,
+    6 => Mismatch,
+    7 => FellBehind,
+    8 => PauseTooLong,
+} }
 
 impl fmt::Display for CancelReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -235,6 +252,14 @@ impl fmt::Display for CancelReason {
             Self::Mismatch => {
                 "the keys and sessions in the new shards did not match the source data"
             }
+            Self::FellBehind => {
+                "the copy could not catch up with the writes; check for slow members or links, or \
+                 try again when the keyspace is less busy"
+            }
+            Self::PauseTooLong => {
+                "the switch would pause writes for too long; check the health of the \
+                 cluster, or raise --election-timeout if its members are far apart"
+            }
         })
     }
 }
@@ -244,7 +269,9 @@ impl fmt::Display for CancelReason {
 pub enum RebuildStage {
     /// The new shards are receiving uploaded data, while the old shards still serve all requests.
     Uploading,
-    /// The old shards are being sealed and copied. Writes are paused.
+    /// The old shards are being copied while they serve all requests. Requires cluster version 3.
+    Syncing,
+    /// The old shards are sealed while the remaining data is copied. Writes are paused.
     Copying,
     /// The keyspace has switched to the new shards, which are being opened for requests.
     Switched,
@@ -254,7 +281,45 @@ pub enum RebuildStage {
     Cancelled(CancelReason),
 }
 
-variants!(RebuildStage { 1 => Uploading, 2 => Copying, 3 => Switched, 4 => Done, 5 => Cancelled(reason) });
+variants!(RebuildStage { 1 => Uploading, 2 => Copying, 3 => Switched, 4 => Done, 5 => Cancelled(reason), 6 => Syncing });
+
+/// The state of a rebuild that copies its data while writes continue.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct OnlineCopy {
+    /// The round that is being copied. Round 0 copies everything, and each later round copies what
+    /// changed during the previous one. All earlier rounds are complete.
+    pub round: u64,
+    /// The number of changed items that were waiting to be copied when that round began.
+    pub backlog: u64,
+    /// The last revision of each old shard, in shard order. Empty until all of them are sealed. A
+    /// watch that has got past this revision has received every event of its shard.
+    pub last_revisions: Vec<LastRevision>,
+    /// How long writes were paused, in milliseconds. `None` until the rebuild is done, or if the
+    /// coordinator changed during the pause.
+    pub pause_ms: Option<u64>,
+}
+
+record!(OnlineCopy { round, backlog, last_revisions, pause_ms });
+
+impl OnlineCopy {
+    /// Returns the revision at which the new shards start. It has no events, and is above all
+    /// revisions of the old shards.
+    #[must_use]
+    pub fn first_revision(&self) -> Revision {
+        self.last_revisions.iter().map(|it| it.revision).max().unwrap_or_default().next()
+    }
+}
+
+/// The revision at which an old shard was sealed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LastRevision {
+    /// The shard's group.
+    pub group: GroupId,
+    /// The revision of its last change.
+    pub revision: Revision,
+}
+
+record!(LastRevision { group, revision });
 
 /// A rebuild of a keyspace. Only one runs at a time, and the metadata keeps only the most recent
 /// one.
@@ -277,9 +342,54 @@ pub struct Rebuild {
     /// The highest revision at which the new shards of any rebuild have started. It may belong to a
     /// keyspace that has since been deleted.
     pub highest_revision: u64,
+    /// Set if the data is copied while writes continue. From cluster version 3 on, this is the case
+    /// whenever an etcd keyspace is reshaped.
+    pub online: Option<OnlineCopy>,
 }
 
-record!(Rebuild { id, name, plan, first_group, stage, uploaded, progress, highest_revision });
+/// The tag that introduces [`Rebuild::online`] in front of the stage. It is not the tag of any
+/// stage, so all other rebuilds keep the encoding of cluster version 2.
+const TAG_ONLINE: u8 = 0;
+
+impl Codec for Rebuild {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.id.put(out);
+        self.name.put(out);
+        self.plan.put(out);
+        self.first_group.put(out);
+        if let Some(online) = &self.online {
+            out.put_u8(TAG_ONLINE);
+            online.put(out);
+        }
+        self.stage.put(out);
+        self.uploaded.put(out);
+        self.progress.put(out);
+        self.highest_revision.put(out);
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        let id = Codec::take(reader)?;
+        let name = Codec::take(reader)?;
+        let plan = Codec::take(reader)?;
+        let first_group = Codec::take(reader)?;
+        let mut online = None;
+        if reader.clone().u8() == Ok(TAG_ONLINE) {
+            reader.u8()?;
+            online = Some(Codec::take(reader)?);
+        }
+        Ok(Self {
+            id,
+            name,
+            plan,
+            first_group,
+            online,
+            stage: Codec::take(reader)?,
+            uploaded: Codec::take(reader)?,
+            progress: Codec::take(reader)?,
+            highest_revision: Codec::take(reader)?,
+        })
+    }
+}
 
 impl Rebuild {
     /// Returns the ID of the keyspace that is being rebuilt.
@@ -308,7 +418,10 @@ impl Rebuild {
     /// Returns true if the rebuild has neither switched nor been cancelled.
     #[must_use]
     pub const fn can_be_cancelled(&self) -> bool {
-        matches!(self.stage, RebuildStage::Uploading | RebuildStage::Copying)
+        matches!(
+            self.stage,
+            RebuildStage::Uploading | RebuildStage::Syncing | RebuildStage::Copying
+        )
     }
 
     /// Returns true if the rebuild has not finished or been cancelled.
@@ -332,9 +445,51 @@ pub enum RebuildUpdate {
     Finish,
     /// Cancels the rebuild and deletes the new shards, unless the switch has already happened.
     Cancel(CancelReason),
+    /// Reports that a round of an online copy has begun.
+    Round {
+        /// See [`OnlineCopy::round`].
+        round: u64,
+        /// See [`OnlineCopy::backlog`].
+        backlog: u64,
+    },
+    /// Announces that an online copy has caught up, and that the old shards are about to be sealed.
+    Pause,
+    /// Records [`OnlineCopy::last_revisions`].
+    Sealed(Vec<LastRevision>),
+    /// Like [`RebuildUpdate::Finish`], but also records [`OnlineCopy::pause_ms`].
+    FinishAfterPause(u64),
 }
 
-variants!(RebuildUpdate { 1 => Uploaded(fingerprint), 2 => Progress(progress), 3 => Switch(revision), 4 => Finish, 5 => Cancel(reason) });
+variants! { RebuildUpdate {
+    1 => Uploaded(fingerprint),
+    2 => Progress(progress),
+    3 => Switch(revision),
+    4 => Finish,
+    5 => Cancel(reason),
+    6 => Round { round, backlog },
+    7 => Pause,
+    8 => Sealed(last_revisions),
+    9 => FinishAfterPause(pause_ms),
+} }
+
+impl RebuildUpdate {
+    /// Returns the cluster version that introduced this update.
+    #[must_use]
+    pub const fn since(&self) -> Version {
+        match self {
+            Self::Cancel(CancelReason::FellBehind | CancelReason::PauseTooLong)
+            | Self::Round { .. }
+            | Self::Pause
+            | Self::Sealed(_)
+            | Self::FinishAfterPause(_) => Version::V3,
+            Self::Uploaded(_)
+            | Self::Progress(_)
+            | Self::Switch(_)
+            | Self::Finish
+            | Self::Cancel(_) => Version::V1,
+        }
+    }
+}
 
 impl fmt::Display for RebuildStage {
     /// Formats the stage as a phrase that follows the name of the keyspace.
@@ -343,8 +498,9 @@ impl fmt::Display for RebuildStage {
             Self::Uploading => {
                 f.write_str("is waiting for a backup to be uploaded to its new shards")
             }
+            Self::Syncing => f.write_str("is being copied to new shards while writes continue"),
             Self::Copying => {
-                f.write_str("has paused writes while its data is copied to new shards")
+                f.write_str("has paused writes until the copy to its new shards is complete")
             }
             Self::Switched => f.write_str("has switched to its new shards"),
             Self::Done => f.write_str("is now served by its new shards"),

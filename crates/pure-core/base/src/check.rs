@@ -138,6 +138,10 @@ marks! {
     ValueCopyWritten,
     /// A rebuild verified its new shards and retired the old ones.
     RebuildSwitched,
+    /// A new shard ignored a delayed page from an earlier round of an online rebuild.
+    RebuildIgnoredLatePage,
+    /// A watch continued on a new shard after an online rebuild.
+    WatchSurvivedRebuild,
     /// A value that could not be read locally was fetched from a peer.
     ValueRepairedByPeer,
     /// The disk had no space for a checkpoint.

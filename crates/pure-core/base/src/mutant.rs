@@ -254,6 +254,14 @@ mutants! {
     RebuildForgetsFence,
     /// The new shards of a rebuilt keyspace start without the clients' last sequence numbers.
     RebuildForgetsNumbers,
+    /// An online rebuild keeps keys and leases that were deleted after they were copied.
+    RebuildLosesDeletion,
+    /// An online rebuild does not copy the changes that were recorded before a round began.
+    RebuildSkipsRound,
+    /// A new shard applies a delayed page from an earlier round of an online rebuild.
+    RebuildAppliesLatePage,
+    /// A watch moves to a new shard although it has not received all events of the old shard.
+    WatchMovesTooEarly,
     /// A checkpoint is labeled with an index one higher than that of its state.
     CheckpointIndexAhead,
     /// A checkpoint is written before its entries are durable in the local log.

@@ -16,7 +16,7 @@ use model::machine::snapshot::{Frozen, Restore as RestoreOf};
 use model::machine::{Applied, Machine, Policy as _};
 use model::quota::{Admission, Shortage, Space};
 use model::session::{SessionChange, Sessions};
-use model::transfer::{TransferCursor, TransferPage};
+use model::transfer::{ChangedPage, TransferCursor, TransferPage};
 use model::value::{ValueChunk, ValueHandle, ValueNeeds};
 use model::{
     LargeValues, Limits, LogSpace, Meter, Metered, Summary, Unavailable, Unfinished, Version,
@@ -159,6 +159,21 @@ impl State {
         bytes_max: u64,
     ) -> Result<TransferPage, ValueNeeds> {
         each!(State(it) = self => it.export(from, bytes_max))
+    }
+
+    /// Like [`State::export`], but only exports the items that changed during an online rebuild.
+    pub fn export_changes(
+        &self,
+        from: &TransferCursor,
+        bytes_max: u64,
+    ) -> Result<ChangedPage, ValueNeeds> {
+        each!(State(it) = self => it.export_changes(from, bytes_max))
+    }
+
+    /// Returns the rebuild for which this shard is recording its changes, if there is one.
+    #[must_use]
+    pub fn tracked_rebuild(&self) -> Option<Index> {
+        each!(State(it) = self => it.tracked_rebuild())
     }
 
     /// Returns the information about this shard that a rebuild needs.

@@ -12,7 +12,7 @@ use crate::request::key_range::KeyRange;
 use crate::request::meter::Meter;
 use crate::request::rights::Need;
 use crate::request::shards::{Route, Shards};
-use crate::request::transfer::{Fingerprint, PageBuilder, TransferItem};
+use crate::request::transfer::{Fingerprint, ItemHome, PageBuilder, TransferItem};
 use crate::request::version::Version;
 use crate::session::{SessionChange, SessionQuery, SessionStatus, Sessions};
 use crate::summary::{AclCoverage, Alarm, LargeValues, Summary};
@@ -200,7 +200,7 @@ pub trait Change: Codec + Clone + Debug {
 /// Selects the changes that a watch receives. Watches with equal filters share their work.
 pub trait Filter: Codec + Clone + Ord + Debug {
     /// The type of change being filtered.
-    type Change: 'static;
+    type Change: Change + 'static;
     /// A batch of complete revisions, shared by all watches that receive it.
     type Events;
 
@@ -531,6 +531,21 @@ pub trait Transfer {
     /// Imports an exported item, which predates the shard's revision and log time. Items are
     /// untrusted and may be delivered more than once.
     fn import(&mut self, item: &TransferItem, log_time: u64) -> Result<(), SnapshotError>;
+
+    /// Adds the current value of one key to `page`, or its deletion if it does not exist. Returns
+    /// false if the page is full. Only data models that are rebuilt online implement this.
+    fn export_changed_key(&self, _key: &Bytes, _page: &mut PageBuilder) -> bool {
+        true
+    }
+
+    /// Like [`Transfer::export_changed_key`], but for a session.
+    fn export_changed_session(&self, _id: i64, _page: &mut PageBuilder) -> bool {
+        true
+    }
+
+    /// Removes an imported key or session, if it exists, without creating a revision. Removing a
+    /// session does not remove its keys, because their deletions are copied separately.
+    fn remove_imported(&mut self, _item: &ItemHome) {}
 
     /// Returns a fingerprint of all exported data.
     fn fingerprint(&self) -> Fingerprint;

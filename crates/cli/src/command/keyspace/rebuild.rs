@@ -261,7 +261,7 @@ pub(super) fn require_leaders(status: &ClusterStatus, keyspace: &Keyspace) -> Re
     }
 }
 
-fn running(status: &ClusterStatus) -> Option<&Rebuild> {
+pub(super) fn running(status: &ClusterStatus) -> Option<&Rebuild> {
     status.rebuild.as_ref().filter(|it| it.stage() < Stage::Done)
 }
 
@@ -344,8 +344,10 @@ pub(super) async fn execute(
     let new = listed.keyspaces.iter().find(|it| it.name == *name);
     let new = new.ok_or_else(|| Failure::error(format!("{name} was deleted")))?;
     let seconds = began.elapsed().as_secs_f64();
+    let finished = listed.rebuild.as_ref().filter(|it| it.id == rebuild.id);
+    let pause = finished.map(diagnosis::rebuild::pause).unwrap_or_default();
     write(format!(
-        "{name} switched to its new shards ({}, {}) after {seconds:.1} s\n",
+        "{name} switched to its new shards ({}, {}) after {seconds:.1} s{pause}\n",
         counted(new.shards.len(), "shard"),
         new.protocol
     ))?;
@@ -503,20 +505,7 @@ async fn follow(
 }
 
 fn describe(rebuild: &Rebuild) -> String {
-    let Rebuild { name, copied, total, .. } = rebuild;
-    match rebuild.stage() {
-        Stage::Uploading => format!(
-            "{name}: waiting for the backup upload; if it was interrupted, rerun the original \
-             command, or run: trimaran keyspace cancel {name}"
-        ),
-        Stage::Copying if *total > 0 => {
-            format!("{name}: writes are paused; copied {copied} of {total} keys and sessions")
-        }
-        Stage::Copying => format!("{name}: preparing and verifying the new shards"),
-        Stage::Switched | Stage::Done | Stage::Cancelled => {
-            format!("{name}: switched to the new shards, which are starting up")
-        }
-    }
+    format!("{}: {}", rebuild.name, diagnosis::rebuild::describe(rebuild))
 }
 
 /// Prints the status of any running rebuild, and of keyspaces with an active lock delay.

@@ -2,7 +2,7 @@
 
 use super::rebuild::{
     RebuildSpec, check_no_other, check_space, confirm_plan, execute, first_group, require_leaders,
-    shape_of, size_to_copy, status_after_elections,
+    running, shape_of, size_to_copy, status_after_elections,
 };
 use super::{partition, set_quota, unknown};
 use crate::args::KeyspaceSetArgs;
@@ -11,12 +11,15 @@ use crate::failure::Failure;
 use crate::output::write;
 use crate::print;
 use base::limits::GROUPS_MAX;
-use client::own::{CreateKeyspaceRequest, Keyspace, RebuildPlan};
+use client::own::{CreateKeyspaceRequest, Keyspace, RebuildPlan, UpgradeStatusRequest};
 use client::wire::RangeRequest;
 use diagnosis::cluster_status::{ClusterStatus, STAGING};
-use diagnosis::size::{counted, size};
+use diagnosis::size::{counted, limit, size};
 
-/// Approximate copy throughput on a small machine (see docs/guides/rebuilds.md).
+/// The cluster version from which etcd keyspaces are copied while writes continue.
+const ONLINE_SINCE_VERSION: u32 = 3;
+
+/// The approximate throughput of a copy that pauses writes, on a small machine.
 const KEYS_PER_SECOND: u64 = 50_000;
 const BYTES_PER_SECOND: u64 = 30 << 20;
 
@@ -37,7 +40,8 @@ pub(super) async fn run(args: &KeyspaceSetArgs, context: &ClientContext) -> Resu
         let old = status.keyspace(name).ok_or_else(|| unknown(name))?;
         if let Some(order) = order(args, &status, old)? {
             let risk = risk(old, &order.shape);
-            let mut lines = describe(&status, old, &order.shape, risk);
+            let version = context.client.send(UpgradeStatusRequest {}).await?.cluster_version;
+            let mut lines = describe(&status, old, &order.shape, risk, version);
             if status.keys(old) > 1 {
                 lines.extend(single_partition_warning(&order.shape, context).await);
             }
@@ -83,10 +87,29 @@ fn order(
             old.name
         )));
     }
+    // The replica count is changed after the copy, when it would be too late to report this.
+    let members = status.members.len();
+    if let Some(replicas) = args.replicas.filter(|it| *it as usize > members) {
+        return Err(Failure::error(format!(
+            "nothing was changed: not enough members for {replicas} replicas (only {members} \
+             available)"
+        )));
+    }
     let plan = RebuildPlan { replaces: first_group(old), ..RebuildPlan::default() };
     let mut size = size_to_copy(status, old, &plan, Default::default());
     if shape.shards as usize != old.shards.len() || shape.partition != old.partition {
         size.largest = Default::default();
+    }
+    let needed = size.all.small + size.all.large;
+    let quota = args.quota.map_or(status.quota(old), |it| (it > 0).then_some(it));
+    if let Some(quota) = quota.filter(|it| *it < needed && running(status).is_none()) {
+        return Err(Failure::error(format!(
+            "nothing was changed: the data of {} needs {}, which exceeds the quota of {}\n  \
+             try: delete keys, or pass a higher --quota",
+            old.name,
+            limit(needed),
+            limit(quota)
+        )));
     }
     let order = RebuildSpec { shape, plan, size, upload: None };
     check_no_other(status, Some(&order))?;
@@ -143,7 +166,14 @@ async fn single_partition_warning(
 
 /// Describes the guarantee that clients would lose with the new layout, if any.
 fn risk(old: &Keyspace, shape: &CreateKeyspaceRequest) -> Option<&'static str> {
-    if shape.shards > 1 && old.shards.len() == 1 {
+    let is_partitioned = shape.partition.is_some_and(|it| it.depth > 0);
+    if shape.shards > 1 && old.shards.len() == 1 && !is_partitioned {
+        Some(
+            "a keyspace with multiple shards does not have exact etcd semantics: each shard has \
+             its own revisions, and transactions and watches cannot span shards. Locks and \
+             elections will stop working unless you also pass --partition",
+        )
+    } else if shape.shards > 1 && old.shards.len() == 1 {
         Some(
             "a keyspace with multiple shards does not have exact etcd semantics: each shard has \
              its own revisions, and transactions, watches and locks cannot span shards",
@@ -163,6 +193,7 @@ fn describe(
     old: &Keyspace,
     shape: &CreateKeyspaceRequest,
     risk: Option<&str>,
+    cluster_version: u32,
 ) -> Vec<String> {
     let keys = status.keys(old);
     let bytes: u64 = status.shards_of(old).map(|it| it.bytes).sum();
@@ -181,15 +212,35 @@ fn describe(
             counted(keys, "key"),
             size(bytes)
         ),
-        format!(
-            "Reads will continue. Writes will be delayed or rejected for an estimated {seconds} \
-             s."
-        ),
-        "Leases and sessions are preserved, but history is not. Watchers may have to read the \
-         current state again, and etcd clients waiting for a lock may fail."
-            .into(),
-        format!("To cancel before the switch, run: trimaran keyspace cancel {name}"),
     ];
+    let is_etcd = config::is_sharded(name);
+    if is_etcd && cluster_version >= ONLINE_SINCE_VERSION {
+        lines.push(
+            "Reads and writes will continue during the copy, and wait briefly for the switch."
+                .into(),
+        );
+        lines.push(
+            "Leases and locks are preserved, but history is not. A watch continues if it is up to \
+             date and its keys stay in one shard."
+                .into(),
+        );
+    } else {
+        lines.push(format!(
+            "Reads will continue. Writes will be delayed or rejected for an estimated {seconds} s."
+        ));
+        lines.extend(is_etcd.then(|| {
+            format!(
+                "Writes could continue during the copy, but the cluster is still at version \
+                 {cluster_version}. To enable that, first run: trimaran upgrade finish"
+            )
+        }));
+        lines.push(
+            "Leases and sessions are preserved, but history is not. Watchers may have to read the \
+             current state again, and etcd clients waiting for a lock may fail."
+                .into(),
+        );
+    }
+    lines.push(format!("To cancel before the switch, run: trimaran keyspace cancel {name}"));
     lines.extend((shape.partition != old.partition).then(|| {
         format!(
             "New partition rule (the part of each key that is hashed): {}.",

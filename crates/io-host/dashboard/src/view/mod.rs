@@ -14,7 +14,7 @@ use diagnosis::doctor::finding::Finding;
 use diagnosis::doctor::metrics::MemberMetrics;
 use diagnosis::health::{ClusterHealth, NodeHealth};
 use proto::etcdserverpb::Member;
-use proto::trimaranpb::Keyspace;
+use proto::trimaranpb::{Keyspace, Rebuild};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -32,12 +32,23 @@ pub struct Survey {
     pub keyspaces: Vec<Keyspace>,
     /// The data model of each keyspace, such as `zookeeper`, by keyspace name.
     pub models: BTreeMap<String, String>,
+    /// The running rebuild, or the most recent one if none is running.
+    pub rebuild: Option<Rebuild>,
     /// The IDs of the members that are draining or already drained.
     pub drained: Vec<u64>,
     /// Whether authentication is enabled.
     pub has_users: bool,
     /// The report of each responding member and the time it arrived, by member ID.
     pub reports: BTreeMap<u64, (u64, MemberReport)>,
+}
+
+fn rebuild(rebuild: &Rebuild) -> Value {
+    json!({
+        "keyspace": rebuild.name,
+        "is_running": rebuild.stage() < proto::trimaranpb::rebuild::Stage::Done,
+        "text": diagnosis::rebuild::describe(rebuild),
+        "copied": diagnosis::rebuild::fraction_copied(rebuild),
+    })
 }
 
 impl Survey {
@@ -80,6 +91,7 @@ impl Survey {
             "doctor": { "summary": doctor.summary(), "findings": Value::from_iter(doctor.findings.iter().map(finding)) },
             "nodes": placement::nodes(self, &facts),
             "keyspaces": placement::keyspaces(self, health),
+            "rebuild": self.rebuild.as_ref().map(rebuild),
             "series": Series::new(self.at_ms, samples),
             "events": history::events(self),
             "failovers": history::failovers(self),

@@ -7,7 +7,7 @@ import { go } from "../lib/route.js";
 import { command, trimaran } from "../parts/command.js";
 import { icon } from "../parts/icons.js";
 import { SLOTS, SPACED_MAX, holdersOf, ring, roleOf, slotsOf } from "../parts/ring.js";
-import { badge, card, choice, empty, heading, meter, numberedPager, select, table } from "../parts/widgets.js";
+import { badge, card, choice, empty, heading, meter, notice, numberedPager, select, table } from "../parts/widgets.js";
 
 /**
  * The number of distinguishable colours. Larger clusters are coloured by zone, or not at all if there are too many
@@ -34,7 +34,7 @@ export default class Cluster {
   }
 
   draw() {
-    const { health, nodes, keyspaces } = cluster.value;
+    const { health, nodes, keyspaces, rebuild } = cluster.value;
     const keyspace = keyspaces.find((it) => it.name === this.#keyspace) ?? keyspaces[0];
     const [index, shard] = [nodes.findIndex((it) => it.id === this.#nodeId), this.#pointed ?? this.#shard];
     const focus = { node: index < 0 ? null : index, shard: keyspace?.shards[shard] ? shard : null };
@@ -44,6 +44,7 @@ export default class Cluster {
     return [
       heading(["Cluster", h("small", capital(health.sentence))], keyspace &&
         select("Keyspace", keyspaces.map((it) => it.name), keyspace.name, (it) => go("cluster", { keyspace: it }))),
+      rebuild && (rebuild.is_running || rebuild.keyspace === keyspace?.name) && rebuildNotice(rebuild),
       keyspace && h("section.card.map", { "aria-label": "Ring" },
         h("div.ring-side",
           h("div.ring-box",
@@ -200,4 +201,10 @@ function shardColumns(shards, nodes, hueOf) {
     { title: "Reads/s", isNumber: true, cell: (it) => number(it.reads) },
     { title: "Writes/s", isNumber: true, cell: (it) => number(it.writes) },
   ];
+}
+
+/** Shows the progress of the running rebuild, or the result of the last one. */
+function rebuildNotice({ keyspace, is_running, text, copied }) {
+  return notice("info", `${is_running ? "Rebuilding" : "Last rebuild of"} ${keyspace}:`, `${text}.`,
+    copied !== null && meter(copied));
 }

@@ -1,5 +1,5 @@
 //! Predicts the effect of a placement change before a command requests it. Uses `address`,
-//! `cluster_status`, `health` and `layout`.
+//! `cluster_status` and `health`.
 
 pub mod capacity;
 pub mod rebalance;

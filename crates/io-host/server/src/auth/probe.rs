@@ -11,6 +11,7 @@ use api::zookeeper::Figure;
 use base::{ClusterIdentity, KeyspaceId, NodeId, Revision};
 use etcd::Query;
 use metadata::keyspace::Keyspace;
+use metadata::rebuild::Rebuild;
 use model::servers::{Server, ServerList};
 use node::event::{
     Body, Caller, Consistency, KeyspaceStatus, Member, MemberChange, RequestError, Response,
@@ -151,6 +152,14 @@ impl Probe {
             self.read_locally(StateQuery::Drained).await?,
         ) {
             (Response::Keyspaces(all), Response::Drained(drained)) => Ok((all, drained)),
+            _ => Err(Failure::WRONG_RESPONSE.text.into()),
+        }
+    }
+
+    /// Returns the running or most recent rebuild, according to local state.
+    pub(crate) async fn rebuild(&self) -> Result<Option<Rebuild>, String> {
+        match self.read_locally(StateQuery::Rebuild).await? {
+            Response::Rebuild(rebuild) => Ok(rebuild.map(|it| *it)),
             _ => Err(Failure::WRONG_RESPONSE.text.into()),
         }
     }

@@ -342,6 +342,7 @@ impl Change {
                 Version::V3
             }
             Self::BeginRebuild(_, plan, _) if !plan.non_voting.is_empty() => Version::V3,
+            Self::UpdateRebuild(_, update) => update.since(),
             Self::Protect { .. }
             | Self::InheritProtection(_)
             | Self::Users(UsersChange::Open | UsersChange::Close) => Version::V2,
@@ -365,7 +366,6 @@ impl Change {
             | Self::Describe { .. }
             | Self::CreateKeyspace(_)
             | Self::BeginRebuild(_, _, None)
-            | Self::UpdateRebuild(..)
             | Self::DeleteKeyspace(_)
             | Self::Cleared { .. }
             | Self::Assign { .. }

@@ -7,9 +7,9 @@
 
 use super::risks::v1;
 use super::{ChangeOutcome, Metadata};
-use crate::keyspace::{Keyspace, KeyspaceError};
+use crate::keyspace::{Keyspace, KeyspaceError, ServiceKind};
 use crate::member::Role;
-use crate::rebuild::{RebuildPlan, RebuildUpdate, SpaceCheck};
+use crate::rebuild::{RebuildKind, RebuildPlan, RebuildUpdate, SpaceCheck};
 use crate::state::change::Change;
 use crate::version::Version;
 use base::limits::VOTERS_MAX;
@@ -69,7 +69,14 @@ impl Metadata {
             v1::check_placement(&self.members, &new, &plan.removed)?;
         }
         let assignable = self.assignable();
+        let is_online = self.version() >= Version::V3
+            && new.service == ServiceKind::Etcd
+            && plan.kind == RebuildKind::Reshape
+            && plan.upload.is_none();
         self.rebuilds.begin(&mut self.keyspaces, &assignable, self.applied, new, plan, sizes)?;
+        if is_online {
+            self.rebuilds.start_online();
+        }
         self.remove_lost_holders();
         Ok(())
     }
@@ -128,7 +135,7 @@ mod tests {
     use crate::keyspace::ServiceKind;
     use crate::keyspace::{Partition, Shard};
     use crate::member::Member;
-    use crate::rebuild::{DataSize, RebuildKind};
+    use crate::rebuild::DataSize;
     use consensus::kind::ProtocolKind;
 
     /// Returns a keyspace that is placed on members 1 to 3.

@@ -13,8 +13,8 @@ use super::members::Membership;
 use crate::codec::Trailing;
 use crate::keyspace::{Keyspace, KeyspaceError};
 use crate::rebuild::{
-    CURSOR_BYTES_MAX, CancelReason, CopyProgress, Rebuild, RebuildKind, RebuildPlan, RebuildStage,
-    RebuildUpdate, SpaceCheck,
+    CURSOR_BYTES_MAX, CancelReason, CopyProgress, OnlineCopy, Rebuild, RebuildKind, RebuildPlan,
+    RebuildStage, RebuildUpdate, SpaceCheck,
 };
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -110,10 +110,19 @@ impl Rebuilds {
             uploaded,
             progress,
             highest_revision,
+            online: None,
         });
         self.sizes = sizes;
         self.filled.insert(id);
         Ok(())
+    }
+
+    /// Makes the rebuild that has just begun copy its data before it pauses writes.
+    pub(super) fn start_online(&mut self) {
+        if let Some(rebuild) = &mut self.newest {
+            rebuild.stage = RebuildStage::Syncing;
+            rebuild.online = Some(OnlineCopy::default());
+        }
     }
 
     pub(super) fn check_plan(
@@ -181,8 +190,23 @@ impl Rebuilds {
                 rebuild.stage = RebuildStage::Copying;
             }
             (_, RebuildUpdate::Uploaded(fingerprint)) if fingerprint == rebuild.uploaded => {}
-            (RebuildStage::Copying, RebuildUpdate::Progress(progress)) => {
+            (RebuildStage::Syncing | RebuildStage::Copying, RebuildUpdate::Progress(progress)) => {
                 record_progress(&mut rebuild.progress, progress)
+            }
+            (RebuildStage::Syncing, RebuildUpdate::Round { round, backlog }) => {
+                // A report from a former leader can arrive late.
+                if let Some(online) = rebuild.online.as_mut().filter(|it| it.round <= round) {
+                    online.round = round;
+                    online.backlog = backlog;
+                }
+            }
+            (RebuildStage::Syncing | RebuildStage::Copying, RebuildUpdate::Pause) => {
+                rebuild.stage = RebuildStage::Copying;
+            }
+            (RebuildStage::Copying, RebuildUpdate::Sealed(last_revisions)) => {
+                if let Some(online) = &mut rebuild.online {
+                    online.last_revisions = last_revisions;
+                }
             }
             (RebuildStage::Copying, RebuildUpdate::Switch(revision)) => {
                 rebuild.highest_revision = rebuild.highest_revision.max(revision);
@@ -194,7 +218,13 @@ impl Rebuilds {
                 return Ok(true);
             }
             (RebuildStage::Switched, RebuildUpdate::Finish) => rebuild.stage = RebuildStage::Done,
-            (RebuildStage::Uploading | RebuildStage::Copying, RebuildUpdate::Cancel(reason)) => {
+            (RebuildStage::Switched, RebuildUpdate::FinishAfterPause(pause_ms)) => {
+                rebuild.stage = RebuildStage::Done;
+                if let Some(online) = &mut rebuild.online {
+                    online.pause_ms = Some(pause_ms);
+                }
+            }
+            (_, RebuildUpdate::Cancel(reason)) if rebuild.can_be_cancelled() => {
                 self.cancel(keyspaces, reason)
             }
             // The update was retried because its response was lost.

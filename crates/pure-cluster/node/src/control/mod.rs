@@ -364,7 +364,9 @@ impl ControlPlane {
     }
 
     pub(crate) fn deadline(&self) -> Option<Time> {
-        base::time::earliest(self.leaving, self.replies.deadline())
+        [self.replies.deadline(), self.rebuilds.deadline()]
+            .into_iter()
+            .fold(self.leaving, base::time::earliest)
     }
 }
 

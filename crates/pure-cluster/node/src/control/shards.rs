@@ -268,7 +268,9 @@ impl ShardReconciler {
                 self.reconciled = applied;
             }
             for group in obsolete {
-                self.maybe_remove(host, watches, group, out);
+                if !watches.is_handing_over(group) {
+                    self.maybe_remove(host, watches, group, out);
+                }
             }
         }
         self.delete_checkpoints(host, out);

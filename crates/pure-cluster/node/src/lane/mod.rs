@@ -328,6 +328,7 @@ impl Lane {
             self.defragmentation.complete(&self.host.groups, &mut self.host.requests);
             share_backlog(&mut self.host, now);
             self.detector.tick(&mut self.host, now, out);
+            self.watches.follow_rebuild(&self.host, now);
             self.control.tick(&mut self.host, &mut self.watches, now, out);
             self.watches.tick(&mut self.host, now, out);
             let host = &mut self.host;
@@ -400,6 +401,9 @@ impl Lane {
         self.host.for_replicas(Selection::Touched, now, out, Replica::end_turn);
         if self.authorizer.resume_confirmed(&mut self.host, &mut self.subrequests, now) {
             self.run_subrequests(now, out);
+            self.host.for_replicas(Selection::Touched, now, out, Replica::end_turn);
+        }
+        if self.resume_rebuild(now, out) {
             self.host.for_replicas(Selection::Touched, now, out, Replica::end_turn);
         }
         self.control.repair.advance(&mut self.host, now, out);

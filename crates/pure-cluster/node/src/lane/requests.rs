@@ -231,6 +231,20 @@ impl Lane {
         self.run_subrequests(now, out);
     }
 
+    /// Advances a rebuild, and retries the requests that it has paused, without waiting for the
+    /// next tick. Returns true if there was anything to do.
+    pub(super) fn resume_rebuild(&mut self, now: Time, out: &mut Vec<Action>) -> bool {
+        let Self { host, router, subrequests, control, .. } = self;
+        if !control.rebuilds.is_due(host, now) && !router.paused.is_due(host) {
+            return false;
+        }
+        // Opening the new shards comes first, so that the retried writes follow it in the log.
+        control.rebuilds.tick(host, subrequests, now, out);
+        router.paused.tick(host, subrequests, now);
+        self.run_subrequests(now, out);
+        true
+    }
+
     /// Delivers each queued response to its client, or to the continuation of its subrequest.
     pub(super) fn deliver_responses(&mut self, now: Time, out: &mut Vec<Action>) {
         while let Some(queued) = self.host.requests.next_response() {

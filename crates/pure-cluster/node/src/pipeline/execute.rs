@@ -41,7 +41,7 @@ use metadata::state::change::Change;
 use metadata::users::Caller;
 use model::contract::Command as _;
 use model::machine::entry::{encode_fence, encode_rebuild, encode_rejection};
-use model::machine::rebuild::{RebuildAction, RebuildState, RebuildStep, ShardPhase};
+use model::machine::rebuild::{RebuildState, RebuildStep, ShardPhase};
 use model::quota::{Admission, AlarmEffect};
 use model::{BadRequest, Consistency, RequestError, Summary, Unavailable};
 use placement::sizing::LogSpace;
@@ -160,10 +160,7 @@ impl Execution<'_> {
         if replica.machine().service().is_some_and(|it| !it.has_space_for(growth, &space)) {
             return Err(Unavailable::NoSpace.into());
         }
-        // An empty page only probes the shard, and the final steps store no data.
-        let stores_items =
-            matches!(&step.action, RebuildAction::Fill(page) if !page.items.is_empty());
-        if stores_items && host.disk.least_headroom(replica.log.members().voters()) == 0 {
+        if host.disk.least_headroom(replica.log.members().voters()) == 0 {
             return Err(Unavailable::NoSpace.into());
         }
         host.quotas.on_admitted(growth);

@@ -49,7 +49,6 @@ pub(crate) mod connection;
 pub(crate) mod execute;
 pub(crate) mod expensive_reads;
 pub(crate) mod protection;
-mod relays;
 pub(crate) mod revocations;
 pub(crate) mod router;
 pub(crate) mod subrequests;

@@ -11,7 +11,7 @@ use crate::request::{Request, WatchOpen};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use any_model::sharding::MissingReferences;
-use base::{GroupId, KeyspaceId, RequestId, Time, WatchKey};
+use base::{GroupId, Index, KeyspaceId, RequestId, Time, WatchKey};
 use model::session::ConnectionId;
 
 /// The bit that distinguishes subrequest IDs from client request IDs.
@@ -180,4 +180,6 @@ pub(crate) struct SupervisedRequest {
     pub(crate) request: Box<Request>,
     /// The deadline for starting another attempt.
     pub(crate) until: Time,
+    /// The applied index of the metadata when the last attempt was started.
+    pub(crate) attempted_as_of: Index,
 }

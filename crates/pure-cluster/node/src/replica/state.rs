@@ -159,6 +159,7 @@ impl AppliedState {
         self.policy.as_ref().is_none_or(Policy::is_idle)
             // After a rebuild, the leader still has to open the shard and enable its locks.
             && phase == ShardPhase::Open && lock_delay_ms == 0
+            && self.machine.service().and_then(State::tracked_rebuild).is_none()
             // A space alarm must clear without any request once the quota is raised or memory is
             // freed.
             && self.machine.service().and_then(State::shortage).is_none()

@@ -3,7 +3,7 @@
 use any_model::State;
 use base::{Index, NodeId, record, variants};
 use model::machine::rebuild::ShardReport;
-use model::transfer::{TransferCursor, TransferPage};
+use model::transfer::{ChangedPage, TransferCursor, TransferPage};
 use model::value::ValueNeeds;
 use model::{Meter, Metered};
 
@@ -11,8 +11,8 @@ use model::{Meter, Metered};
 /// rebuild phase.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ExportQuery {
-    /// The position at which the page starts, or `None` to request the report.
-    pub from: Option<TransferCursor>,
+    /// What to export.
+    pub scope: ExportScope,
     /// The approximate maximum size of the page, in bytes.
     pub bytes_max: u64,
     /// For a shard that has lost its quorum, the node that serves the query from its entire log. If
@@ -20,7 +20,20 @@ pub struct ExportQuery {
     pub survivor: Option<NodeId>,
 }
 
-record!(ExportQuery { from, bytes_max, survivor });
+record!(ExportQuery { scope, bytes_max, survivor });
+
+/// Selects what an [`ExportQuery`] returns.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ExportScope {
+    /// The shard's report.
+    Report,
+    /// A page of all items, starting at the given position.
+    All(TransferCursor),
+    /// A page of the items that changed during an online rebuild. Requires cluster version 3.
+    Changed(TransferCursor),
+}
+
+variants!(ExportScope { 0 => Report, 1 => All(from), 2 => Changed(from) });
 
 /// The response to an [`ExportQuery`].
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -28,15 +41,18 @@ record!(ExportQuery { from, bytes_max, survivor });
 pub enum Exported {
     Report(ShardReport),
     Page(TransferPage),
+    Changes(ChangedPage),
 }
 
-variants!(Exported { 1 => Report(report), 2 => Page(page) });
+variants!(Exported { 1 => Report(report), 2 => Page(page), 3 => Changes(changes) });
 
 /// A page of items to write to the new shards of a rebuild.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Upload {
     /// The index of the metadata entry that started the rebuild.
     pub rebuild: Index,
+    /// The catch-up round in which the items were read, or 0 if they are not from such a round.
+    pub round: u64,
     /// The items to write.
     pub page: TransferPage,
 }
@@ -45,12 +61,22 @@ impl ExportQuery {
     /// Runs the query against `state`. On error, returns the large values that must be loaded
     /// first.
     pub(crate) fn run(&self, state: &State) -> Result<Metered<Exported>, ValueNeeds> {
-        let Some(from) = &self.from else {
-            let work = state.sessions().map_or(0, |it| it.work_of_scan());
-            return Ok(Metered { value: Exported::Report(state.report()), work });
+        let work_of = |page: &TransferPage| -> u64 {
+            page.items.iter().map(|it| Meter::WRITE + it.body.len() as u64).sum()
         };
-        let page = state.export(from, self.bytes_max)?;
-        let work = page.items.iter().map(|it| Meter::WRITE + it.body.len() as u64).sum();
-        Ok(Metered { value: Exported::Page(page), work })
+        Ok(match &self.scope {
+            ExportScope::Report => {
+                let work = state.sessions().map_or(0, |it| it.work_of_scan());
+                Metered { value: Exported::Report(state.report()), work }
+            }
+            ExportScope::All(from) => {
+                let page = state.export(from, self.bytes_max)?;
+                Metered { work: work_of(&page), value: Exported::Page(page) }
+            }
+            ExportScope::Changed(from) => {
+                let changes = state.export_changes(from, self.bytes_max)?;
+                Metered { work: work_of(&changes.page), value: Exported::Changes(changes) }
+            }
+        })
     }
 }

@@ -48,7 +48,7 @@ use base::consistency::Positions;
 use base::{GroupId, Index, KeyspaceId, NodeId, Revision, Time};
 use bytes::Bytes;
 use core::net::IpAddr;
-use export::{ExportQuery, Upload};
+use export::{ExportQuery, ExportScope, Upload};
 use metadata::keyspace::KeyspaceChange;
 use metadata::users::{Caller, ROOT, UsersChange, UsersQuery};
 use model::contract::{Command as _, Operation, Query as _};
@@ -359,6 +359,11 @@ impl Request {
             Body::ChangeUsers(UsersChange::Open | UsersChange::Close) => Version::V2,
             Body::Write(command) => command.since(),
             Body::Rebuild(step) => step.since(),
+            Body::Read(StateQuery::Export(query))
+                if matches!(query.scope, ExportScope::Changed(_)) =>
+            {
+                Version::V3
+            }
             Body::Read(StateQuery::Service(query)) => query.since(),
             _ => Version::V1,
         }

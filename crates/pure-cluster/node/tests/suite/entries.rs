@@ -52,6 +52,8 @@ fn rebuild_steps_keep_their_encoding_and_versions() {
         (RebuildAction::AllowLocks, &[4], Version::V1),
         (RebuildAction::ShortenLockDelay(9), &[5, 9], Version::V2),
         (RebuildAction::SealAndDetach, &[6], Version::V2),
+        (RebuildAction::BeginRound(9), &[7, 9], Version::V3),
+        (RebuildAction::Update { round: 9, page: Default::default() }, &[0, 0, 0], Version::V3),
     ];
     let state = any_model::State::new(ServiceKind::Etcd, KeyspaceId::default());
     for (action, bytes, version) in samples {

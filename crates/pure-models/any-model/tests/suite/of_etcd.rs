@@ -2,6 +2,7 @@
 //! the node.
 
 use crate::subject::{Subject, assert_every_kind, for_seeds, skewed, text};
+use base::limits::SEQUENCES_MAX;
 use base::prng::Prng;
 use base::{Index, KeyspaceId, Revision};
 use etcd::{
@@ -11,8 +12,10 @@ use etcd::{
 };
 use model::Envelope;
 use model::contract::DataModel;
-use model::machine::entry::encode_rebuild;
+use model::machine::Machine;
+use model::machine::entry::{encode, encode_rebuild};
 use model::machine::rebuild::{RebuildAction, RebuildStep, ShardPhase};
+use model::transfer::{ItemHome, TransferCursor};
 
 #[test]
 fn every_request_is_charged_for_its_resource_use() {
@@ -39,6 +42,47 @@ fn leases_have_their_full_ttl_when_a_sealed_shard_is_opened() {
         drop(machine.apply(machine.applied().next(), 60_000, &body, &|| true).unwrap());
     }
     assert!(!machine.sessions().unwrap().is_over(1, 69_000));
+}
+
+/// Regression test: a shard that evicted its outdated copy of a client's last write deleted the
+/// client from all new shards, although the client was still writing to another shard.
+#[test]
+fn an_online_copy_only_deletes_the_evicted_clients_that_wrote_to_this_shard() {
+    let envelope = Envelope { keyspace: KeyspaceId(2), ..Envelope::default() };
+    let apply = |machine: &mut Machine<Data>, body| {
+        machine.apply(machine.applied().next(), 0, &body, &|| true).unwrap().unwrap();
+    };
+    let write = |client| {
+        let envelope = Envelope { sequence: Some((client, 1)), ..envelope.clone() };
+        encode::<Data>(&envelope, &Command::Put(put("k".into(), Some(String::new()), 0)))
+    };
+    let step = |rebuild, action| {
+        encode_rebuild(&envelope, &RebuildStep { rebuild: Index(rebuild), action })
+    };
+    let start = &TransferCursor::default();
+
+    // The shard inherits client 1 in an earlier rebuild, and then client 2 writes to it.
+    let earlier = &mut Machine::new(KeyspaceId(2));
+    apply(earlier, write(1));
+    let shard = &mut Machine::new(KeyspaceId(2));
+    apply(shard, step(1, RebuildAction::Fill(earlier.export(start, u64::MAX).unwrap())));
+    apply(shard, step(1, RebuildAction::Enter(ShardPhase::Open)));
+    apply(shard, write(2));
+
+    apply(shard, step(2, RebuildAction::BeginRound(0)));
+    for client in (3..).take(SEQUENCES_MAX) {
+        apply(shard, write(client));
+    }
+    apply(shard, step(2, RebuildAction::BeginRound(1)));
+    let mut deleted = Vec::new();
+    for item in shard.export_changes(start, u64::MAX).unwrap().page.items {
+        if let ItemHome::EveryShard { number, .. } = item.home
+            && item.body.is_empty()
+        {
+            deleted.push(number.client.id);
+        }
+    }
+    assert_eq!(deleted, [2]);
 }
 
 fn put(key: String, value: Option<String>, lease: i64) -> Put {

@@ -31,6 +31,23 @@ struct PairBody {
 
 record!(PairBody { create, modified, version, lease, extension, value });
 
+/// Adds a pair to `page`. Returns false if the page is full.
+fn export_pair(pair: &Pair, page: &mut PageBuilder) -> bool {
+    let cursor = || TransferCursor::Key(Bytes::copy_from_slice(pair.key()));
+    page.add(pair.bytes(), cursor, |needs| {
+        let kv = pair.clone().into_key_value(|it| needs.bytes_of(it));
+        let body = PairBody {
+            create: kv.create.0,
+            modified: kv.modified.0,
+            version: kv.version,
+            lease: kv.lease.cast_unsigned(),
+            extension: kv.extension,
+            value: kv.value,
+        };
+        TransferItem::of(ItemHome::Key(kv.key), &body)
+    })
+}
+
 impl Transfer for Data {
     fn export_sessions(&self, from: i64, page: &mut PageBuilder) -> bool {
         let mut owned = self.leases.times_from(from).filter(|it| it.ttl_ms > 0);
@@ -39,21 +56,36 @@ impl Transfer for Data {
 
     fn export_keys(&self, from: &Bytes, page: &mut PageBuilder) {
         let range = KeyRange::From(from.clone());
-        self.store.pairs(&range, self.revision()).all(|pair| {
-            let cursor = || TransferCursor::Key(Bytes::copy_from_slice(pair.key()));
-            page.add(pair.bytes(), cursor, |needs| {
-                let kv = pair.clone().into_key_value(|it| needs.bytes_of(it));
-                let body = PairBody {
-                    create: kv.create.0,
-                    modified: kv.modified.0,
-                    version: kv.version,
-                    lease: kv.lease.cast_unsigned(),
-                    extension: kv.extension,
-                    value: kv.value,
-                };
-                TransferItem::of(ItemHome::Key(kv.key), &body)
-            })
-        });
+        self.store.pairs(&range, self.revision()).all(|pair| export_pair(pair, page));
+    }
+
+    fn export_changed_key(&self, key: &Bytes, page: &mut PageBuilder) -> bool {
+        match self.store.get(key, self.revision()) {
+            Some(pair) => export_pair(pair, page),
+            None => page.add_deletion(&TransferCursor::Key(key.clone())),
+        }
+    }
+
+    fn export_changed_session(&self, id: i64, page: &mut PageBuilder) -> bool {
+        match self.leases.time(id) {
+            Some(lease) if lease.ttl_ms > 0 => lease.export(page),
+            // A reference is not copied. The new shards create their own as they import keys.
+            Some(_) => true,
+            // This may have been a reference too, but a reference only ends after its lease has.
+            None => page.add_deletion(&TransferCursor::Session(id)),
+        }
+    }
+
+    fn remove_imported(&mut self, item: &ItemHome) {
+        match item {
+            ItemHome::Key(key) => {
+                let lease = self.store.remove_adopted(key).map_or(0, |pair| pair.lease());
+                self.leases.move_key(key, lease, 0);
+                self.leases.remove_unused_reference(lease);
+            }
+            ItemHome::Session(id) => self.leases.remove_imported(*id),
+            ItemHome::EveryShard { .. } => {}
+        }
     }
 
     fn advance_to(&mut self, revision: Revision) {

@@ -336,6 +336,20 @@ impl Store {
         Ok(is_new)
     }
 
+    /// Reverses [`Store::adopt`], and returns the removed pair. Does nothing if the store has
+    /// changes after the compacted revision.
+    pub(crate) fn remove_adopted(&mut self, key: &[u8]) -> Option<Pair> {
+        if self.compacted != Some(self.revision) {
+            return None;
+        }
+        let pair = self.get(key, self.revision)?.clone();
+        self.index.remove(key);
+        self.sums.remove_live(Contribution::of(&pair));
+        self.floor.at = self.sums;
+        self.sampled.begin_at(self.revision, self.sums);
+        Some(pair)
+    }
+
     /// Returns the wrapping sum of the hashes of all live pairs.
     pub(crate) const fn digest_of_pairs(&self) -> u64 {
         self.sums.live

@@ -100,9 +100,7 @@ impl Sums {
     pub(super) fn add(&mut self, new: Contribution, deleted: bool, over: Option<Contribution>) {
         self.add_written(new);
         if let Some(over) = over {
-            self.live = self.live.wrapping_sub(over.digest);
-            self.live_bytes -= over.bytes;
-            self.live_large -= over.large;
+            self.remove_live(over);
             self.replaced += 1;
         }
         if !deleted {
@@ -120,6 +118,12 @@ impl Sums {
         self.live = self.live.wrapping_add(new.digest);
         self.live_bytes += new.bytes;
         self.live_large += new.large;
+    }
+
+    pub(super) const fn remove_live(&mut self, old: Contribution) {
+        self.live = self.live.wrapping_sub(old.digest);
+        self.live_bytes -= old.bytes;
+        self.live_large -= old.large;
     }
 }
 

@@ -44,8 +44,10 @@ pub(crate) const HEAD: u8 = 1;
 pub(crate) const SEQUENCES: u8 = 2;
 /// The first chunk kind available to data models. Chunks must be written in order of their kind.
 pub const FIRST_KIND: u8 = 3;
-/// Chunks that hold the locations of large values (see [`layout`]). They follow the data model's
-/// chunks.
+/// Chunks that hold the state of an online rebuild. They follow the data model's chunks, and only
+/// exist from cluster version 3 on.
+pub(crate) const CATCH_UP: u8 = 252;
+/// Chunks that hold the locations of large values (see [`layout`]).
 pub(crate) const PLACES: u8 = 253;
 /// Chunks that hold the large values themselves. They come last.
 pub(crate) const VALUES: u8 = 254;

@@ -4,6 +4,7 @@
 //! The state machine is deterministic. Two machines that have applied the same entries have the
 //! same state and have returned the same responses, regardless of platform or build.
 
+mod catch_up;
 pub mod entry;
 pub mod rebuild;
 mod rebuilding;
@@ -14,7 +15,7 @@ use crate::chunk::value::ValueNeeds;
 use crate::contract::{Command, DataModel, Executed, Response};
 use crate::digest::digest;
 use crate::quota::{Admission, AlarmEffect, Rejection, Shortage, Space};
-use crate::request::envelope::Envelope;
+use crate::request::envelope::{ClientId, Envelope};
 use crate::request::error::{RequestError, Unavailable, UnknownOutcome};
 use crate::request::meter::Meter;
 use crate::request::version::Version;
@@ -25,6 +26,7 @@ use base::checksum::hash64;
 use base::codec::{Codec, Read, invalid};
 use base::{Index, KeyspaceId, Time, mutant};
 use bytes::Bytes;
+use catch_up::{CatchUp, ItemId};
 use core::ops::Deref;
 use core::time::Duration;
 use entry::Payload;
@@ -51,6 +53,7 @@ pub struct Machine<M: DataModel> {
     /// sees free space again.
     shortage: Option<Shortage>,
     rebuild: RebuildState,
+    catch_up: CatchUp,
     sequences: Sequences<M::Response>,
     data: M,
     /// The cost of applying the last entry. This is not part of the replicated state.
@@ -107,6 +110,7 @@ impl<M: DataModel> Machine<M> {
             fence: 0,
             shortage: None,
             rebuild: RebuildState::default(),
+            catch_up: CatchUp::Idle,
             sequences: Sequences::new(),
             data,
             last_work: 0,
@@ -135,7 +139,12 @@ impl<M: DataModel> Machine<M> {
     /// See [`DataModel::clone_for_reads`].
     #[must_use]
     pub fn clone_for_reads(&self) -> Self {
-        Self { sequences: self.sequences.clone(), data: self.data.clone_for_reads(), ..*self }
+        Self {
+            sequences: self.sequences.clone(),
+            catch_up: self.catch_up.clone(),
+            data: self.data.clone_for_reads(),
+            ..*self
+        }
     }
 
     /// Calls [`DataModel::set_large_value_bytes`].
@@ -174,7 +183,8 @@ impl<M: DataModel> Machine<M> {
         if let Err(why) = writable {
             return Ok(Err(why.into()));
         }
-        Ok(match payload {
+        let revision_before = self.revision();
+        let applied = match payload {
             Payload::Rebuild(step) => self.apply_step(&step).map(|()| None),
             Payload::Fence(auth_revision) => {
                 self.fence = self.fence.max(auth_revision);
@@ -191,7 +201,9 @@ impl<M: DataModel> Machine<M> {
                 .execute_once(&envelope, |it| it.execute(&envelope, &command, is_awaited))
                 .map(Some),
             Payload::Rejection(_) | Payload::Command(_) => Err(Unavailable::RightsChanged.into()),
-        })
+        };
+        self.track_changes(revision_before);
+        Ok(applied)
     }
 
     fn execute(
@@ -305,9 +317,17 @@ impl<M: DataModel> Machine<M> {
         let Executed { response, is_dropped } = execute(self);
         base::invariant!(I55, response.is_ok() || self.revision() == before);
         if let Some(number) = number.filter(|_| mutant!(ErrorNotCached, true, response.is_ok())) {
-            let has_evicted =
+            let evicted =
                 self.sequences.record(number, envelope.user_since, self.applied, &response);
-            self.rebuild.has_evicted |= has_evicted && self.rebuild.rebuild > Index::ZERO;
+            self.rebuild.has_evicted |= !evicted.is_empty() && self.rebuild.rebuild > Index::ZERO;
+            if let Some(tracker) = self.catch_up.tracker_mut() {
+                // Every shard has a copy of an inherited write. Evicting ours must not delete a
+                // newer write that the client has since made to another shard.
+                let own = evicted.iter().filter(|it| !it.is_inherited()).map(|it| it.client);
+                for ClientId { user, id } in own.chain([number.client]) {
+                    tracker.record(ItemId::Client { user, id });
+                }
+            }
         }
         if is_dropped { Err(UnknownOutcome::OutcomeLost.into()) } else { Ok(response) }
     }
@@ -385,6 +405,7 @@ impl<M: DataModel> Machine<M> {
     /// meaningless there, so the fence and the rebuild phase are reset.
     pub fn leave_cluster(&mut self) {
         self.enter(Index::ZERO, ShardPhase::Open);
+        self.catch_up = CatchUp::Idle;
         self.fence = 0;
     }
 
@@ -420,16 +441,17 @@ impl<M: DataModel> Machine<M> {
         summary
     }
 
-    /// Returns the accounted size of the cached responses in bytes. Clients cannot free them, so
-    /// they do not count towards the quota.
-    pub const fn cached_bytes(&self) -> u64 {
-        self.sequences.bytes_held()
+    /// Returns the accounted size in bytes of the cached responses, and of the changes recorded for
+    /// a rebuild. Clients cannot free either, so they do not count towards the quota.
+    pub fn cached_bytes(&self) -> u64 {
+        self.sequences.bytes_held() + self.catch_up.bytes_held()
     }
 
     /// Returns a hash of the entire state, which is equal on all replicas at the same applied
     /// index.
     pub fn hash(&self) -> u64 {
         let hash = digest(&[self.data.hash(), self.sequences.digest(), self.fence]);
+        let hash = self.catch_up.digest().map_or(hash, |it| digest(&[hash, it]));
         let mut rare = Vec::new();
         self.put_rare_fields(&mut rare);
         if rare.is_empty() { hash } else { digest(&[hash, hash64(&rare)]) }

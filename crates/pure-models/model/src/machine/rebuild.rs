@@ -6,6 +6,9 @@
 //!                                               or Open again, if the rebuild is cancelled
 //!   new shard    Filling --> Filled: its content is final --> Open
 //! ```
+//!
+//! In an online rebuild, an old shard stays open during most of the copy. It records which items
+//! change, so that they can be copied again ([`RebuildAction::BeginRound`]).
 
 use crate::request::transfer::{Fingerprint, TransferPage};
 use crate::request::version::Version;
@@ -99,7 +102,21 @@ pub enum RebuildAction {
     /// Moves the shard to [`ShardPhase::Sealed`] and calls
     /// [`crate::contract::Transfer::detach_sessions`].
     SealAndDetach,
+    /// Begins the given round of an online copy on an old shard. From round 0 on, the shard records
+    /// which items change. All earlier rounds must have been written to the new shards.
+    BeginRound(u64),
+    /// Replaces or deletes items that a new shard has imported earlier. The page is ignored if the
+    /// shard has already seen a later round.
+    Update {
+        /// The round in which the page was read, or [`FINAL_ROUND`].
+        round: u64,
+        /// The changed items.
+        page: TransferPage,
+    },
 }
+
+/// The number of the round that is copied after the old shards have been sealed.
+pub const FINAL_ROUND: u64 = u64::MAX;
 
 variants! { RebuildAction {
     1 => Fill(page),
@@ -108,6 +125,8 @@ variants! { RebuildAction {
     4 => AllowLocks,
     5 => ShortenLockDelay(left_ms),
     6 => SealAndDetach,
+    7 => BeginRound(round),
+    8 => Update { round, page },
 } }
 
 /// The state that new shards inherit from the old shards as a whole.
@@ -152,12 +171,16 @@ impl RebuildStep {
             | RebuildAction::Enter(_)
             | RebuildAction::AllowLocks => Version::V1,
             RebuildAction::ShortenLockDelay(_) | RebuildAction::SealAndDetach => Version::V2,
+            RebuildAction::BeginRound(_) | RebuildAction::Update { .. } => Version::V3,
         }
     }
 
     /// Returns true if this step does not store any data.
     #[must_use]
     pub const fn needs_no_space(&self) -> bool {
-        !matches!(&self.action, RebuildAction::Fill(page) if !page.items.is_empty())
+        match &self.action {
+            RebuildAction::Fill(page) | RebuildAction::Update { page, .. } => page.items.is_empty(),
+            _ => true,
+        }
     }
 }

@@ -1,14 +1,17 @@
 //! Applies rebuild steps, and exports a shard's items.
 
 use super::Machine;
+use super::catch_up::{CatchUp, ItemId};
 use super::rebuild::{RebuildAction, RebuildState, RebuildStep, ShardPhase, ShardReport};
 use super::sequences::LastWrite;
 use crate::chunk::value::ValueNeeds;
-use crate::contract::{Command, DataModel};
+use crate::contract::{Change as _, Command, DataModel, Response};
 use crate::request::envelope::{ClientId, WriteNumber};
 use crate::request::error::{BadRequest, RequestError, Unavailable};
 use crate::request::meter::Meter;
-use crate::request::transfer::{ItemHome, PageBuilder, TransferCursor, TransferItem, TransferPage};
+use crate::request::transfer::{
+    ChangedPage, ItemHome, PageBuilder, TransferCursor, TransferItem, TransferPage,
+};
 use base::codec::decode;
 use base::{Index, Revision, mutant};
 use bytes::Bytes;
@@ -20,6 +23,11 @@ impl<M: DataModel> Machine<M> {
     /// Returns this shard's rebuild state.
     pub const fn rebuild_state(&self) -> &RebuildState {
         &self.rebuild
+    }
+
+    /// Returns the rebuild for which this shard is recording its changes, if there is one.
+    pub fn tracked_rebuild(&self) -> Option<Index> {
+        self.catch_up.tracker().map(|it| it.rebuild)
     }
 
     /// Returns an error if the shard does not currently accept the given write. Pass `None` for a
@@ -47,10 +55,18 @@ impl<M: DataModel> Machine<M> {
         match action {
             RebuildAction::Fill(page) if is_filling => {
                 self.enter(*rebuild, ShardPhase::Filling);
-                return self.fill(page).ok_or(BadRequest::InvalidItem.into());
+                return self.fill(0, page).ok_or(BadRequest::InvalidItem.into());
+            }
+            RebuildAction::Update { round, page } if is_filling => {
+                self.enter(*rebuild, ShardPhase::Filling);
+                return self.fill(*round, page).ok_or(BadRequest::InvalidItem.into());
+            }
+            RebuildAction::BeginRound(round) if reached.0 < *rebuild => {
+                self.catch_up.begin_round(*rebuild, *round);
             }
             RebuildAction::Conclude(conclusion) if is_filling => {
                 self.enter(*rebuild, ShardPhase::Filled);
+                self.catch_up = CatchUp::Idle;
                 self.advance_to(conclusion.revision);
                 self.fence = self.fence.max(mutant!(RebuildForgetsFence, conclusion.fence, 0));
                 self.rebuild.lock_delay_ms = conclusion.lock_delay_ms;
@@ -71,6 +87,8 @@ impl<M: DataModel> Machine<M> {
                 self.rebuild.lock_delay_ms = self.rebuild.lock_delay_ms.min(*left_ms);
             }
             RebuildAction::Fill(_)
+            | RebuildAction::Update { .. }
+            | RebuildAction::BeginRound(_)
             | RebuildAction::Conclude(_)
             | RebuildAction::Enter(_)
             | RebuildAction::SealAndDetach => {}
@@ -87,6 +105,12 @@ impl<M: DataModel> Machine<M> {
             self.data.restart_sessions(self.log_time);
             self.last_work += self.sessions().map_or(0, |it| it.work_of_scan());
         }
+        // Stop tracking changes once the tracked rebuild has ended.
+        let is_over =
+            |tracked| tracked < rebuild || tracked == rebuild && phase == ShardPhase::Open;
+        if self.tracked_rebuild().is_some_and(is_over) {
+            self.catch_up = CatchUp::Idle;
+        }
         self.rebuild.rebuild = rebuild;
         self.rebuild.phase = phase;
     }
@@ -98,18 +122,54 @@ impl<M: DataModel> Machine<M> {
         }
     }
 
-    /// Imports a page of items. Returns `None` if an item is invalid or the page's revision is too
-    /// high. Items imported before the failure are kept.
-    fn fill(&mut self, page: &TransferPage) -> Option<()> {
+    /// Records the keys and sessions that the last entry changed, if the shard is being copied
+    /// online. `before` is the revision before that entry.
+    pub(super) fn track_changes(&mut self, before: Revision) {
+        let Some(tracker) = self.catch_up.tracker_mut() else { return };
+        if self.data.revision() > before {
+            let Ok(changes) = self.data.changes_since(before.next()) else {
+                return tracker.overflow();
+            };
+            for change in changes {
+                tracker.record(ItemId::Key(Bytes::copy_from_slice(change.key())));
+            }
+        }
+        for id in self.data.sessions().map_or(&[][..], |it| it.touched()) {
+            tracker.record(ItemId::Session(*id));
+        }
+        let on_disk = self.data.large_values().bytes;
+        tracker.enforce_limit(self.data.stored_bytes().saturating_sub(on_disk));
+    }
+
+    /// Imports a page of items that was read in `round`. Returns `None` if an item is invalid or
+    /// the page's revision is too high. Items imported before the failure are kept.
+    fn fill(&mut self, round: u64, page: &TransferPage) -> Option<()> {
         if page.revision.0 >= COUNTER_MAX {
             return None;
+        }
+        if !self.catch_up.accept_page(round) {
+            if !page.items.is_empty() {
+                base::sometimes!(RebuildIgnoredLatePage);
+            }
+            return Some(());
         }
         let skipped = page.log_time.min(COUNTER_MAX).saturating_sub(self.log_time);
         self.rebuild.time_offset += skipped;
         self.log_time += skipped;
         self.advance_to(Revision(page.revision.0.saturating_add(1)));
         self.last_work += Meter::WRITE * page.items.len() as u64;
-        page.items.iter().try_for_each(|item| match item.home {
+        for item in &page.items {
+            if round == 0 {
+                self.import(item)?;
+            } else {
+                self.replace(item)?;
+            }
+        }
+        Some(())
+    }
+
+    fn import(&mut self, item: &TransferItem) -> Option<()> {
+        match item.home {
             ItemHome::EveryShard { .. } => {
                 // Copy the body, so that the cached response does not keep the entire entry in
                 // memory.
@@ -119,7 +179,66 @@ impl<M: DataModel> Machine<M> {
                 mutant!(RebuildForgetsNumbers, self.sequences.import(last), true).then_some(())
             }
             ItemHome::Key(_) | ItemHome::Session(_) => self.data.import(item, self.log_time).ok(),
-        })
+        }
+    }
+
+    /// Replaces an item's earlier copy, or deletes it.
+    fn replace(&mut self, item: &TransferItem) -> Option<()> {
+        let is_deletion = item.body.is_empty();
+        match item.home {
+            ItemHome::EveryShard { number, .. } if is_deletion => {
+                self.sequences.forget(number.client)
+            }
+            ItemHome::EveryShard { number, .. } => self.sequences.make_space_for(number.client),
+            _ if mutant!(RebuildLosesDeletion, false, is_deletion) => {}
+            ItemHome::Key(_) | ItemHome::Session(_) => self.data.remove_imported(&item.home),
+        }
+        if is_deletion { Some(()) } else { self.import(item) }
+    }
+
+    fn begin_page(&self, bytes_max: u64) -> PageBuilder {
+        let empty = TransferPage {
+            revision: self.revision(),
+            log_time: self.log_time,
+            ..TransferPage::default()
+        };
+        PageBuilder::new(empty, bytes_max)
+    }
+
+    /// Like [`Machine::export`], but only exports the items that the current round of an online
+    /// rebuild has to copy.
+    ///
+    /// # Errors
+    /// Returns the large values that have to be loaded first.
+    pub fn export_changes(
+        &self,
+        from: &TransferCursor,
+        bytes_max: u64,
+    ) -> Result<ChangedPage, ValueNeeds> {
+        let mut page = self.begin_page(bytes_max);
+        let Some(tracker) = self.catch_up.tracker() else {
+            return Ok(ChangedPage { page: page.page, backlog: None });
+        };
+        let is_sealed = self.rebuild.rebuild == tracker.rebuild;
+        for item in tracker.items_from(from, is_sealed) {
+            let has_space = match *item {
+                ItemId::Client { user, id } => {
+                    match self.sequences.last_write(ClientId { user, id }) {
+                        Some(last) => export_client(last, &mut page),
+                        None => page.add_deletion(item),
+                    }
+                }
+                ItemId::Session(id) => self.data.export_changed_session(id, &mut page),
+                ItemId::Key(ref key) => self.data.export_changed_key(key, &mut page),
+            };
+            if !has_space {
+                break;
+            }
+        }
+        if !page.needs.is_met() {
+            return Err(page.needs);
+        }
+        Ok(ChangedPage { page: page.page, backlog: tracker.backlog() })
     }
 
     /// Exports a page of roughly `bytes_max` bytes, starting at `from`. The first item is included
@@ -132,15 +251,11 @@ impl<M: DataModel> Machine<M> {
         from: &TransferCursor,
         bytes_max: u64,
     ) -> Result<TransferPage, ValueNeeds> {
-        let empty = TransferPage {
-            revision: self.revision(),
-            log_time: self.log_time,
-            ..TransferPage::default()
-        };
-        let mut page = PageBuilder::new(empty, bytes_max);
+        let mut page = self.begin_page(bytes_max);
         let first_key = match from {
             TransferCursor::Client { user, id } => {
-                let has_space = self.export_clients(ClientId { user: *user, id: *id }, &mut page);
+                let mut clients = self.sequences.iter_from(ClientId { user: *user, id: *id });
+                let has_space = clients.all(|last| export_client(last, &mut page));
                 (has_space && self.data.export_sessions(i64::MIN, &mut page)).then(Bytes::new)
             }
             TransferCursor::Session(id) => {
@@ -150,19 +265,6 @@ impl<M: DataModel> Machine<M> {
         };
         first_key.iter().for_each(|key| self.data.export_keys(key, &mut page));
         if page.needs.is_met() { Ok(page.page) } else { Err(page.needs) }
-    }
-
-    fn export_clients(&self, from: ClientId, page: &mut PageBuilder) -> bool {
-        self.sequences.iter_from(from).all(|last| {
-            let ClientId { user, id } = last.client;
-            let number = WriteNumber { client: last.client, sequence: last.sequence };
-            let home = ItemHome::EveryShard { number, is_inherited: last.is_inherited() };
-            page.add(
-                last.bytes(),
-                || TransferCursor::Client { user, id },
-                |_| TransferItem::of(home, last),
-            )
-        })
     }
 
     /// Returns the information that a rebuild needs about this shard.
@@ -175,4 +277,12 @@ impl<M: DataModel> Machine<M> {
             has_evicted: self.rebuild.has_evicted,
         }
     }
+}
+
+/// Adds a client's last write to `page`. Returns false if the page is full.
+fn export_client<R: Response>(last: &LastWrite<R>, page: &mut PageBuilder) -> bool {
+    let ClientId { user, id } = last.client;
+    let number = WriteNumber { client: last.client, sequence: last.sequence };
+    let home = ItemHome::EveryShard { number, is_inherited: last.is_inherited() };
+    page.add(last.bytes(), || TransferCursor::Client { user, id }, |_| TransferItem::of(home, last))
 }

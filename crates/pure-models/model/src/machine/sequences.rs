@@ -152,15 +152,15 @@ impl<R: Response> Sequences<R> {
         same.and_then(|last| last.response.as_deref()).map(Some).ok_or(BadRequest::SequenceOld)
     }
 
-    /// Records a newly applied command and its response. Returns true if this caused a client to be
-    /// evicted.
+    /// Records a newly applied command and its response. Returns the writes that were evicted to
+    /// make space for it.
     pub(super) fn record(
         &mut self,
         WriteNumber { client, sequence }: WriteNumber,
         user_since: u64,
         index: Index,
         response: &R,
-    ) -> bool {
+    ) -> Vec<LastWrite<R>> {
         let bytes = Some(stored_bytes(response)).filter(|it| *it <= SEQUENCE_REPLY_BYTES_MAX);
         let response = bytes.map(|_| Arc::new(response.clone()));
         let response_bytes = bytes.unwrap_or(0);
@@ -173,9 +173,7 @@ impl<R: Response> Sequences<R> {
             response_bytes,
         });
         base::invariant!(I67, old.map_or(0, |old| old.sequence) + 1 == sequence);
-        let count = self.count();
-        self.evict(client.user);
-        self.count() < count
+        self.evict(client.user)
     }
 
     /// Stores a client's last write, and returns the write that it replaces.
@@ -207,6 +205,10 @@ impl<R: Response> Sequences<R> {
         self.bytes -= old.bytes();
         share.clients -= 1;
         share.bytes -= old.bytes();
+    }
+
+    pub(super) fn last_write(&self, client: ClientId) -> Option<&LastWrite<R>> {
+        self.clients.get(&client)
     }
 
     /// Iterates over each client's last write in client order, starting at `client`.
@@ -255,6 +257,20 @@ impl<R: Response> Sequences<R> {
         is_valid
     }
 
+    /// Evicts an arbitrary client if the table is too full to import `client`.
+    ///
+    /// This is for clients that wrote during an online rebuild. They may be about to retry, so they
+    /// matter more than the idle clients that were imported first. The evicted client cannot come
+    /// back with an outdated sequence number, because it is copied again whenever it writes.
+    pub(super) fn make_space_for(&mut self, client: ClientId) {
+        if self.count() >= SEQUENCES_MAX as u64 && self.clients.get(&client).is_none() {
+            let neighbour = self.iter_from(client).next().or(self.clients.first());
+            if let Some(evicted) = neighbour.map(|it| it.client) {
+                self.forget(evicted);
+            }
+        }
+    }
+
     /// Returns the number of clients in the table.
     fn count(&self) -> u64 {
         self.clients.weight()
@@ -265,13 +281,16 @@ impl<R: Response> Sequences<R> {
     }
 
     /// Evicts clients until the table is within its limits again, after a write by the user
-    /// `writer`.
-    fn evict(&mut self, writer: u64) {
+    /// `writer`. Returns their last writes.
+    fn evict(&mut self, writer: u64) -> Vec<LastWrite<R>> {
+        let mut evicted = Vec::new();
         while let Some(user) = self.user_over_limit(writer)
             && let Some(client) = self.oldest_client(user)
         {
+            evicted.extend(self.last_write(client).cloned());
             self.forget(client);
         }
+        evicted
     }
 
     fn user_over_limit(&self, writer: u64) -> Option<u64> {
@@ -292,7 +311,7 @@ impl<R: Response> Sequences<R> {
         self.recency.iter_from(&Age { user, ..Age::default() }).next().map(|it| it.client())
     }
 
-    fn forget(&mut self, client: ClientId) {
+    pub(super) fn forget(&mut self, client: ClientId) {
         let Some(last) = self.clients.get(&client).cloned() else { return };
         self.clients.remove(&client);
         let mut share = self.share(client.user);
@@ -463,8 +482,12 @@ mod tests {
         for id in 1..=clients {
             sequences.record(number(client(id), 1), 0, Index(id), &small(id));
         }
-        assert!(!sequences.record(number(client(1), 2), 0, Index(clients + 1), &small(1)));
-        assert!(sequences.record(number(client(clients + 1), 1), 0, Index(clients + 2), &small(1)));
+        let mut evicted_by = |number, index| -> Vec<ClientId> {
+            let evicted = sequences.record(number, 0, Index(index), &small(1));
+            evicted.iter().map(|it| it.client).collect()
+        };
+        assert_eq!(evicted_by(number(client(1), 2), clients + 1), []);
+        assert_eq!(evicted_by(number(client(clients + 1), 1), clients + 2), [client(2)]);
         sequences.validate();
         assert_eq!(sequences.check(number(client(2), 1), 0), Ok(None), "the client was evicted");
         assert_eq!(

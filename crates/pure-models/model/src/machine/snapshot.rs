@@ -5,18 +5,21 @@
 //!            | the data model's head | the shortage, if there is one
 //! sequences  for each client: user u64 | id u64 | sequence v | user since v | index v
 //!            | 0, or 1 and the response
-//! others     the data model's chunks, then the locations and bytes of its large values
-//!            (`chunk::layout`)
+//! others     the data model's chunks, then the state of an online rebuild (`catch_up`), then the
+//!            locations and bytes of the large values (`chunk::layout`)
 //! ```
 //!
 //! The hash in the head chunk detects missing or substituted chunks.
 
 use super::Machine;
+use super::catch_up::CatchUpRecord;
 use super::rebuild::RebuildState;
 use super::sequences::{LastWrite, Sequences};
 use crate::chunk::layout::{LayoutRestore, ValueLayout};
 use crate::chunk::value::{ValueChunk, ValueHandle, ValueNeeds};
-use crate::chunk::{self, ChunkBuilder, HEAD, PLACES, SEQUENCES, SnapshotError, VALUES, reject_if};
+use crate::chunk::{
+    self, CATCH_UP, ChunkBuilder, HEAD, PLACES, SEQUENCES, SnapshotError, VALUES, reject_if,
+};
 use crate::contract::DataModel;
 use crate::quota::Shortage;
 use crate::request::envelope::ClientId;
@@ -41,6 +44,8 @@ pub struct Frozen<M: DataModel> {
     summary: Summary,
     next: NextChunk,
     cursor: M::Cursor,
+    /// The first record of the online rebuild's state that has not been encoded yet.
+    catch_up: Option<CatchUpRecord>,
 }
 
 #[derive(Clone)]
@@ -57,10 +62,12 @@ impl<M: DataModel> Frozen<M> {
     pub fn of(machine: &Machine<M>) -> Self {
         let sequences =
             mutant!(SnapshotWithoutSequences, machine.sequences.clone(), Sequences::new());
-        let frozen = Machine { sequences, data: machine.data.freeze(), ..*machine };
+        let catch_up = machine.catch_up.clone();
+        let frozen = Machine { sequences, catch_up, data: machine.data.freeze(), ..*machine };
         let next = NextChunk::Head;
         let cursor = M::Cursor::default();
-        Self { machine: frozen, summary: machine.summary(), next, cursor }
+        let catch_up = machine.catch_up.first_record();
+        Self { machine: frozen, summary: machine.summary(), next, cursor, catch_up }
     }
 
     /// Returns the statistics of the state.
@@ -137,7 +144,11 @@ impl<M: DataModel> Frozen<M> {
                 self.next = next.map_or(NextChunk::Data, |last| NextChunk::Sequences(last.client));
                 chunk.or_else(|| self.next_state_chunk())
             }
-            NextChunk::Data => self.machine.data.next_chunk(&mut self.cursor),
+            NextChunk::Data => self.machine.data.next_chunk(&mut self.cursor).or_else(|| {
+                let (chunk, next) = self.machine.catch_up.chunk(self.catch_up.as_ref()?);
+                self.catch_up = next;
+                chunk
+            }),
             NextChunk::Values(_) => None,
         }
     }
@@ -257,6 +268,7 @@ impl<M: DataModel> PartialMachine<M> {
         reject_if(items.left() == 0, "a chunk is empty")?;
         match kind {
             SEQUENCES => self.add_sequences(items),
+            CATCH_UP => self.machine.catch_up.add_chunk(items),
             PLACES => self.values().add_places(items),
             VALUES => self.values().add_values(chunk),
             _ => M::add_chunk(&mut self.data, kind, items),

@@ -5,7 +5,7 @@
 //! distributed across several shards.
 
 use crate::chunk::value::ValueNeeds;
-use crate::request::envelope::WriteNumber;
+use crate::request::envelope::{ClientId, WriteNumber};
 use crate::request::key_range::KeyRange;
 use crate::request::shards::Shards;
 use alloc::vec::Vec;
@@ -38,7 +38,7 @@ variants!(ItemHome { 1 => Key(key), 2 => Session(id), 3 => EveryShard { number, 
 pub struct TransferItem {
     /// Determines the item's destination shard.
     pub home: ItemHome,
-    /// The item's contents, as encoded by its data model.
+    /// The item's contents, as encoded by its data model. Empty if the item has been deleted.
     pub body: Bytes,
 }
 
@@ -48,6 +48,19 @@ impl TransferItem {
     /// Creates an item with the encoded `content` as its body.
     pub fn of(home: ItemHome, content: &impl Codec) -> Self {
         Self { home, body: encode(content) }
+    }
+
+    /// Returns the approximate encoded size in bytes.
+    #[must_use]
+    pub const fn bytes(&self) -> u64 {
+        let key = if let ItemHome::Key(key) = &self.home { key.len() } else { 0 };
+        PageBuilder::ITEM_BYTES + (key + self.body.len()) as u64
+    }
+
+    /// Creates an item that deletes an earlier copy. Only online rebuilds use these.
+    #[must_use]
+    pub const fn deletion(home: ItemHome) -> Self {
+        Self { home, body: Bytes::new() }
     }
 
     /// Returns the item's destination shard, or `None` if it belongs in every shard.
@@ -62,7 +75,7 @@ impl TransferItem {
 }
 
 /// The position at which a page starts. The default is the beginning of the shard.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum TransferCursor {
     /// Starts at the given client's last write.
     Client {
@@ -105,6 +118,18 @@ pub struct TransferPage {
 
 record!(TransferPage { revision, log_time, items, next });
 
+/// A page of the items that changed while a shard was being copied.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ChangedPage {
+    /// The current value of each item, or its deletion.
+    pub page: TransferPage,
+    /// The number of changed items that the shard is tracking. `None` if it has lost track of its
+    /// changes, in which case the rebuild cannot complete.
+    pub backlog: Option<u64>,
+}
+
+record!(ChangedPage { page, backlog });
+
 /// Collects the items of one page.
 #[derive(Debug)]
 pub struct PageBuilder {
@@ -120,6 +145,19 @@ impl PageBuilder {
 
     pub(crate) const fn new(page: TransferPage, bytes_max: u64) -> Self {
         Self { page, needs: ValueNeeds::NONE, bytes_left: bytes_max }
+    }
+
+    /// Adds the deletion of an item, like [`PageBuilder::add`].
+    pub fn add_deletion(&mut self, item: &TransferCursor) -> bool {
+        let (home, bytes) = match *item {
+            TransferCursor::Key(ref key) => (ItemHome::Key(key.clone()), key.len() as u64),
+            TransferCursor::Session(id) => (ItemHome::Session(id), 0),
+            TransferCursor::Client { user, id } => {
+                let number = WriteNumber { client: ClientId { user, id }, sequence: 0 };
+                (ItemHome::EveryShard { number, is_inherited: false }, 0)
+            }
+        };
+        self.add(bytes, || item.clone(), |_| TransferItem::deletion(home))
     }
 
     /// Adds an item of roughly `bytes` bytes and returns true. If the page is full, sets the start
@@ -158,5 +196,11 @@ impl Fingerprint {
     #[must_use]
     pub const fn and(self, other: Self) -> Self {
         Self { items: self.items.wrapping_add(other.items), sum: self.sum.wrapping_add(other.sum) }
+    }
+
+    /// Reverses [`Fingerprint::and`].
+    #[must_use]
+    pub const fn without(self, other: Self) -> Self {
+        Self { items: self.items.wrapping_sub(other.items), sum: self.sum.wrapping_sub(other.sum) }
     }
 }

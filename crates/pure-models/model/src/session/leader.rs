@@ -233,8 +233,7 @@ impl<W> SessionLeader<W> {
     }
 
     fn begin(&mut self, table: &Sessions, log_time: u64, now: Time) {
-        let mut timers = Timers::default();
-        table.owned().for_each(|session| timers.start_timer(session, log_time, now));
+        let timers = Timers::start_all(table.owned(), log_time, now);
         self.tenure = Some(Tenure { timers, since: now, stamped: now });
     }
 

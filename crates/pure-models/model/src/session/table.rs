@@ -9,7 +9,7 @@ use super::time::{ALL_SESSIONS, SessionTime};
 use crate::digest::digest;
 use crate::request::meter::Meter;
 use crate::request::transfer::Fingerprint;
-use crate::tree::{Builder, Edit, Item, KeyBytes, Tree};
+use crate::tree::{Edit, Item, KeyBytes, Tree, Visit};
 use alloc::vec::Vec;
 use base::checksum::hash64;
 use bytes::Bytes;
@@ -75,6 +75,8 @@ pub struct Sessions {
     fixed: u64,
     /// The sessions granted, renewed or ended by the last entry.
     touched: Vec<i64>,
+    /// Maintained incrementally, because a rebuild reads it while writes are paused.
+    fingerprint: Fingerprint,
     digest: u64,
     bytes: u64,
 }
@@ -104,6 +106,7 @@ impl Sessions {
             return false;
         }
         self.add(&time);
+        self.fingerprint = self.fingerprint.and(time.fingerprint());
         self.bytes += SESSION_COST;
         self.held.insert(SessionEntry { time, keys: Tree::default() });
         true
@@ -116,6 +119,7 @@ impl Sessions {
         let time = held.time;
         self.held.remove(&id);
         self.subtract(&time);
+        self.fingerprint = self.fingerprint.without(time.fingerprint());
         self.touched.push(id);
         self.bytes -= SESSION_COST + keys.iter().map(|key| cost(key)).sum::<u64>();
         Some(keys)
@@ -134,6 +138,10 @@ impl Sessions {
         });
         self.subtract(&before);
         self.add(&time);
+        if time.ttl_ms != before.ttl_ms {
+            let others = self.fingerprint.without(before.fingerprint());
+            self.fingerprint = others.and(time.fingerprint());
+        }
         self.touched.push(time.id);
     }
 
@@ -146,18 +154,41 @@ impl Sessions {
         }
     }
 
-    /// [Renews](Sessions::renew) all sessions that this shard owns.
+    /// Reverses [`Sessions::import`]. If keys are still attached to the session, a reference to it
+    /// remains.
+    pub fn remove_imported(&mut self, id: i64) {
+        if let Some(before) = self.time(id) {
+            self.set_time(before, SessionTime::reference(id));
+            self.remove_unused_reference(id);
+        }
+    }
+
+    /// Removes the reference to a remote session if no keys are attached to it.
+    pub fn remove_unused_reference(&mut self, id: i64) {
+        if self.held.get(&id).is_some_and(|it| it.time.ttl_ms == 0 && it.keys.weight() == 0) {
+            self.end(id);
+        }
+    }
+
+    /// [Renews](Sessions::renew) all sessions that this shard owns. Writes are waiting for this
+    /// after a rebuild, so it walks the table once instead of looking up each session.
     pub fn renew_all(&mut self, log_time: u64) {
-        self.owned().collect::<Vec<_>>().iter().for_each(|it| self.renew(it.id, log_time));
+        let mut held = core::mem::take(&mut self.held);
+        held.edit_from(&i64::MIN, |SessionEntry { time, .. }| {
+            if time.ttl_ms > 0 {
+                self.subtract(time);
+                *time = SessionTime { since: log_time, fixed: false, ..*time };
+                self.add(time);
+                self.touched.push(time.id);
+            }
+            Visit::Keep
+        });
+        self.held = held;
     }
 
     /// Returns the fingerprint of the sessions owned by this shard, ignoring their deadlines.
-    pub fn fingerprint(&self) -> Fingerprint {
-        let of = |it: SessionTime| Fingerprint {
-            items: 1,
-            sum: crate::digest::digest(&[it.id.cast_unsigned(), it.ttl_ms]),
-        };
-        self.owned().map(of).fold(Fingerprint::default(), Fingerprint::and)
+    pub const fn fingerprint(&self) -> Fingerprint {
+        self.fingerprint
     }
 
     /// Returns the longest TTL of any session, in milliseconds.
@@ -169,18 +200,17 @@ impl Sessions {
     /// session that may have been renewed restarts its TTL and becomes fixed. Sessions that were
     /// already fixed keep their deadline.
     pub fn fix(&mut self, log_time: u64) {
-        let mut all = Builder::default();
-        for held in core::mem::take(&mut self.held).iter() {
-            let SessionEntry { mut time, keys } = held.clone();
+        let mut held = core::mem::take(&mut self.held);
+        held.edit_from(&i64::MIN, |SessionEntry { time, .. }| {
             if time.ttl_ms > 0 && !time.fixed {
-                self.subtract(&time);
+                self.subtract(time);
                 let since = base::mutant!(LeaseNotExtended, log_time, time.since);
-                time = SessionTime { since, fixed: true, ..time };
-                self.add(&time);
+                *time = SessionTime { since, fixed: true, ..*time };
+                self.add(time);
             }
-            all.push(SessionEntry { time, keys });
-        }
-        self.held = all.into();
+            Visit::Keep
+        });
+        self.held = held;
     }
 
     /// Returns the cost of visiting every session, as [`Sessions::fix`] does.
@@ -313,6 +343,9 @@ impl Sessions {
             "{attached} attached keys do not refer back to their session"
         );
         base::invariant!(I58, (bytes, fixed, sum) == (self.bytes, self.fixed, self.digest));
+        let fingerprints = self.held.iter().map(|it| it.time.fingerprint());
+        let fingerprint = fingerprints.fold(Fingerprint::default(), Fingerprint::and);
+        base::invariant!(I58, fingerprint == self.fingerprint);
     }
 }
 

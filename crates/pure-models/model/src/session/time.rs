@@ -1,7 +1,7 @@
 //! Session timing information, as recorded in the log and as reported by the leader.
 
 use crate::digest::digest;
-use crate::request::transfer::{ItemHome, PageBuilder, TransferCursor, TransferItem};
+use crate::request::transfer::{Fingerprint, ItemHome, PageBuilder, TransferCursor, TransferItem};
 
 /// A wildcard ID that selects the keys of all sessions. It is never assigned to a session.
 pub const ALL_SESSIONS: i64 = 0;
@@ -58,6 +58,14 @@ impl SessionTime {
     pub fn export(&self, page: &mut PageBuilder) -> bool {
         let item = |_: &mut _| TransferItem::of(ItemHome::Session(self.id), self);
         page.add(0, || TransferCursor::Session(self.id), item)
+    }
+
+    /// Returns the session's part of its shard's fingerprint. A reference has none.
+    pub(super) fn fingerprint(&self) -> Fingerprint {
+        if self.ttl_ms == 0 {
+            return Fingerprint::default();
+        }
+        Fingerprint { items: 1, sum: digest(&[self.id.cast_unsigned(), self.ttl_ms]) }
     }
 
     pub(super) fn digest(&self) -> u64 {

@@ -30,14 +30,33 @@ pub(super) struct Timers {
     ending: BTreeSet<i64>,
 }
 
+impl Timer {
+    /// `log_time` is a lower bound for the log time at `now`.
+    fn new(session: SessionTime, log_time: u64, now: Time) -> Self {
+        let left = Duration::from_millis(session.end().saturating_sub(log_time));
+        Self { ttl: Duration::from_millis(session.ttl_ms), deadline: now + left }
+    }
+}
+
 impl Timers {
+    /// Starts the timers of all sessions. It builds the maps in bulk, because writes wait for this
+    /// after an election or a rebuild.
+    pub(super) fn start_all(
+        sessions: impl Iterator<Item = SessionTime>,
+        log_time: u64,
+        now: Time,
+    ) -> Self {
+        let sessions: BTreeMap<i64, Timer> =
+            sessions.map(|it| (it.id, Timer::new(it, log_time, now))).collect();
+        let queue = sessions.iter().map(|(id, timer)| (timer.deadline, *id)).collect();
+        Self { sessions, queue, ending: BTreeSet::new() }
+    }
+
     /// Starts or restarts a session's timer from its logged time. `log_time` is a lower bound for
     /// the log time at `now`.
     pub(super) fn start_timer(&mut self, session: SessionTime, log_time: u64, now: Time) {
         self.revoked(session.id);
-        let left = Duration::from_millis(session.end().saturating_sub(log_time));
-        let ttl = Duration::from_millis(session.ttl_ms);
-        let timer = Timer { ttl, deadline: now + left };
+        let timer = Timer::new(session, log_time, now);
         if !self.ending.contains(&session.id) {
             self.queue.insert((timer.deadline, session.id));
         }

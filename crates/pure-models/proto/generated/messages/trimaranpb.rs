@@ -324,6 +324,9 @@ pub struct Rebuild {
     /// The highest revision at which any rebuild so far has continued, whatever its keyspace. A margin is added to at least this.
     #[prost(uint64, tag = "9")]
     pub highest_revision: u64,
+    /// Set if the data is copied while writes continue.
+    #[prost(message, optional, tag = "10")]
+    pub online: ::core::option::Option<OnlineCopy>,
 }
 /// Nested message and enum types in `Rebuild`.
 pub mod rebuild {
@@ -332,7 +335,7 @@ pub mod rebuild {
     pub enum Stage {
         /// The old shards serve everything.
         Uploading = 0,
-        /// They serve reads.
+        /// The old shards are being copied. Writes are paused, unless `online` says otherwise.
         Copying = 1,
         /// The new shards are the keyspace, and are being opened.
         Switched = 2,
@@ -365,6 +368,22 @@ pub mod rebuild {
             }
         }
     }
+}
+/// The progress of a rebuild that pauses writes only for its last step.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OnlineCopy {
+    /// Round 0 copies everything, and each later round copies what changed during the previous one.
+    #[prost(uint64, tag = "1")]
+    pub round: u64,
+    /// The number of changed keys, leases and deduplication records at the start of that round.
+    #[prost(uint64, tag = "2")]
+    pub backlog: u64,
+    /// Whether writes are paused right now.
+    #[prost(bool, tag = "3")]
+    pub is_paused: bool,
+    /// How long writes were paused. Only known once the rebuild is done, and only if its coordinator did not change during the pause.
+    #[prost(uint64, optional, tag = "4")]
+    pub pause_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct KeyspacesResponse {

@@ -27,6 +27,11 @@ impl Params {
         self.tcp.as_ref().map_or(Duration::ZERO, |wire| wire.trip)
     }
 
+    /// Returns the longest time for one round trip and one sync when there are no faults.
+    pub(crate) fn commit_time(&self) -> Duration {
+        self.trip().max(self.net.delay_max * 2) + self.sync() + self.turn
+    }
+
     /// Returns how long a healthy majority may go without a leader, and without committing a write.
     #[must_use]
     pub fn limits(&self) -> ProgressDeadlines {
@@ -73,7 +78,11 @@ impl Params {
             return;
         }
         let usual = self.net.delay_max * 2;
-        let trip = one_of(&mut prng, &[usual, usual, self.heartbeat * 2]);
+        let mut trip = one_of(&mut prng, &[usual, usual, self.heartbeat * 2]);
+        // Online rebuilds are cancelled on such slow links, so a few of these runs are enough.
+        if self.theme == Theme::Rebuilds && prng.chance(3, 4) {
+            trip = usual;
+        }
         let narrow = if self.load.large > 0 { 12_500_000 } else { 1_000_000 };
         let rate = one_of(&mut prng, &[narrow, 12_500_000, 125_000_000]);
         let queue_bytes = 32 << 20;

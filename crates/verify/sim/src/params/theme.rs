@@ -101,6 +101,8 @@ impl Params {
         self.faults.log_corruption = 0;
         self.fault_time = self.election * 20;
         self.faults.every = self.election * some(prng.between(2, 6));
+        // An online rebuild may pause writes for half of this.
+        self.request_timeout = self.election * some(prng.between(4, 8));
         // An upload page is one eighth of this size.
         self.checkpoint_bytes = one_of(prng, &[4 << 10, 16 << 10]);
     }

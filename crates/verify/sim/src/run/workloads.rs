@@ -17,6 +17,7 @@ use crate::workload::permissions::PermissionWorkload;
 use crate::workload::progress::ProgressMonitor;
 use crate::workload::shards::ShardWorkload;
 use crate::workload::shards::churn::ChurnWorkload;
+use crate::workload::shards::rebuild_writers::RebuildWriters;
 use crate::workload::shards::settled::SettledWorkload;
 use crate::workload::shards::watchers::ShardWatchWorkload;
 use crate::workload::shards::{rebuilds::RebuildOperator, rebuilt::RebuiltClients};
@@ -82,6 +83,7 @@ pub(super) fn create(
     if params.theme == Theme::Rebuilds {
         all.push(Box::new(RebuildOperator::new(prng.fork(), world)));
         all.push(Box::new(RebuiltClients::new(prng.fork(), world)));
+        all.push(Box::new(RebuildWriters::new(prng.fork(), world)));
     }
     if let Some(steps) = script {
         all.push(Box::new(Playback::new(steps, world)));

@@ -115,7 +115,10 @@ fn keyspaces_keep_their_guarantees_while_they_are_rebuilt() {
     for protocol in ProtocolKind::ALL.iter().copied() {
         swarm(8, &Options { theme: Some(Theme::Rebuilds), protocol, ..Options::default() });
     }
-    size::assert_reached(&Marks::now().since(&before), &[Mark::RebuildSwitched]);
+    size::assert_reached(
+        &Marks::now().since(&before),
+        &[Mark::RebuildSwitched, Mark::RebuildIgnoredLatePage, Mark::WatchSurvivedRebuild],
+    );
 }
 
 #[test]

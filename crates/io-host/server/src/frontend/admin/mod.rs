@@ -5,7 +5,7 @@ pub(crate) mod encryption;
 pub(crate) mod events;
 pub(crate) mod health;
 pub(crate) mod keyspaces;
-mod rebuild_messages;
+pub(crate) mod rebuild_messages;
 pub(crate) mod rebuilds;
 pub(crate) mod socket;
 pub(crate) mod upgrades;

@@ -57,15 +57,22 @@ fn plan_to_wire(plan: RebuildPlan) -> wire::RebuildPlan {
     }
 }
 
-pub(super) fn to_wire(rebuild: Rebuild) -> wire::Rebuild {
+pub(crate) fn to_wire(rebuild: Rebuild) -> wire::Rebuild {
     let (stage, reason) = match rebuild.stage {
         RebuildStage::Uploading => (Stage::Uploading, None),
-        RebuildStage::Copying => (Stage::Copying, None),
+        RebuildStage::Syncing | RebuildStage::Copying => (Stage::Copying, None),
         RebuildStage::Switched => (Stage::Switched, None),
         RebuildStage::Done => (Stage::Done, None),
         RebuildStage::Cancelled(reason) => (Stage::Cancelled, Some(reason.to_string())),
     };
+    let online = rebuild.online.map(|it| wire::OnlineCopy {
+        round: it.round,
+        backlog: it.backlog,
+        is_paused: matches!(rebuild.stage, RebuildStage::Copying | RebuildStage::Switched),
+        pause_ms: it.pause_ms,
+    });
     wire::Rebuild {
+        online,
         id: rebuild.id.0,
         name: rebuild.name,
         plan: Some(plan_to_wire(rebuild.plan)),

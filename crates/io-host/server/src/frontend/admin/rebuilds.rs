@@ -63,7 +63,7 @@ pub(crate) async fn upload(
     // Authorize before decoding, because a decoded page takes more memory than the request.
     dispatcher.permit(call, model::Need::Root, "Upload", "").await?;
     let page = base::codec::decode(&request.page).map_err(|_| Status::INVALID_ITEM)?;
-    let upload = Box::new(Upload { rebuild: Index(request.rebuild), page });
+    let upload = Box::new(Upload { rebuild: Index(request.rebuild), round: 0, page });
     dispatcher.perform(call, Body::Upload(upload)).await?;
     Ok(wire::UploadResponse {})
 }

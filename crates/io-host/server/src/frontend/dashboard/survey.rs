@@ -4,6 +4,7 @@
 
 use super::report::report;
 use crate::auth::probe::Probe;
+use crate::frontend::admin::rebuild_messages;
 use crate::os::clock;
 use crate::peer::PeerConnections;
 use crate::peer::report::{REPORT_TIMEOUT, query};
@@ -106,6 +107,7 @@ impl Surveyor {
             at_ms: clock::wall_ms(),
             members,
             keyspaces: keyspaces.into_iter().map(to_wire).collect(),
+            rebuild: self.probe.rebuild().await?.map(rebuild_messages::to_wire),
             drained: drained.into_iter().map(|node| node.0).collect(),
             has_users: self.probe.dispatcher.gate.requires_users(),
             ..Survey::default()

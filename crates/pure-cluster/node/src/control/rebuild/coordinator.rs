@@ -14,34 +14,56 @@
 //! | `Open` | Allow writes to the new shards. |
 //! | `Finish` | Mark the rebuild as complete. |
 //!
-//! Because writes are paused, the coordinator cancels a rebuild that stalls before the switch.
+//! An online rebuild seals the old shards only after it has copied nearly everything. Between
+//! `Prepare` and `Conclude`, it runs these steps instead:
+//!
+//! | step | purpose |
+//! |---|---|
+//! | `Track` | Make the old shards record which items change from now on. |
+//! | `Survey`, `Copy` | Copy the data while writes continue, resting between pages. |
+//! | `Round`, `CatchUp` | Copy the items that changed in the meantime. Repeat until few are left. |
+//! | `Pause` | Record in the metadata that the old shards are about to be sealed. |
+//! | `Seal` | Stop writes to the old shards. |
+//! | `FinalRound` | Copy the last changes, and collect the final reports. |
+//!
+//! The coordinator cancels a rebuild that stalls before the switch, or an online rebuild whose
+//! pause exceeds its budget.
 //!
 //! Every call is idempotent. If the metadata leader changes before the switch, the new coordinator
 //! simply starts again from the first step, and resumes the copy from the progress recorded in the
 //! metadata.
 
+use super::catch_up::{AfterRound, CatchUpRounds};
 use super::copy::{CopyCursor, OldShard};
 
 use crate::event::Response;
 use crate::host::ReplicaHost;
 use crate::pipeline::subrequests::{Continuation, Subrequests};
-use crate::request::export::{ExportQuery, Exported, Upload};
+use crate::request::export::{ExportQuery, ExportScope, Exported, Upload};
 use crate::request::{Body, Request, StateQuery};
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::limits::UNKNOWN_LOCK_LIFETIME_MS;
 use base::{GroupId, Index, NodeId, Revision, Time, sometimes};
+use core::time::Duration;
 use metadata::keyspace::KeyspaceChange;
-use metadata::rebuild::{CancelReason, Rebuild, RebuildKind, RebuildStage, RebuildUpdate};
+use metadata::rebuild::{
+    CancelReason, LastRevision, Rebuild, RebuildKind, RebuildStage, RebuildUpdate,
+};
 use metadata::users::Users;
-use model::machine::rebuild::{Conclusion, RebuildAction, RebuildStep, ShardPhase, ShardReport};
-use model::transfer::{Fingerprint, TransferCursor, TransferPage};
+use model::machine::rebuild::{
+    Conclusion, FINAL_ROUND, RebuildAction, RebuildStep, ShardPhase, ShardReport,
+};
+use model::transfer::{ChangedPage, Fingerprint, TransferCursor, TransferPage};
 use model::{BadRequest, RequestError, Unavailable};
 
 /// The maximum page size in bytes. Reading or writing a page takes a single turn, during which
 /// other keyspaces have to wait.
 const PAGE_BYTES_MAX: u64 = 256 << 10;
+/// The maximum page size for the bulk copy of an online rebuild. It is smaller because the
+/// keyspace's own writes have to wait for each page.
+const ONLINE_PAGE_BYTES_MAX: u64 = 64 << 10;
 /// The number of election timeouts without a successful call after which the rebuild is cancelled,
 /// so that writes can resume.
 const STALLED_TIMEOUTS: u32 = 60;
@@ -49,17 +71,24 @@ const STALLED_TIMEOUTS: u32 = 60;
 /// It leaves time for a checkpoint to free some space.
 const FULL_TIMEOUTS: u32 = 10;
 
-/// The steps of a rebuild, in order. See the module documentation.
+/// The steps of a rebuild. Those before `Switch` can be cancelled. See the module documentation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum CoordinatorStep {
     /// No calls have been made yet.
     Start,
     /// Checks that every new shard can commit, before any writes are paused.
     Prepare,
-    Seal,
+    Track,
     /// Collects the reports of the old shards.
     Survey,
     Copy,
+    /// Waits until the given time, so that client requests can run.
+    Rest(Time),
+    Round,
+    CatchUp,
+    Pause,
+    Seal,
+    FinalRound,
     Conclude,
     /// Collects the reports of the new shards, for comparison with the old ones.
     Verify,
@@ -94,6 +123,11 @@ pub(super) struct Coordinator {
     failed: Vec<CoordinatorCall>,
     reports: BTreeMap<GroupId, ShardReport>,
     copy: CopyCursor,
+    /// When the calls for the current page of the bulk copy were made.
+    page_began_at: Time,
+    rounds: CatchUpRounds,
+    /// For an online rebuild, when this coordinator began to pause writes or found them paused.
+    paused_at: Option<Time>,
     /// When a call last succeeded, and when progress was last recorded in the metadata.
     advanced_at: Time,
     recorded_at: Time,
@@ -118,6 +152,9 @@ impl Coordinator {
             failed: Vec::new(),
             reports: BTreeMap::new(),
             copy: CopyCursor::new(rebuild.progress.clone()),
+            page_began_at: now,
+            rounds: CatchUpRounds::new(rebuild.online.as_ref().map_or(0, |it| it.round)),
+            paused_at: is_paused_online(rebuild).then_some(now),
             advanced_at: now,
             recorded_at: Time::ZERO,
             obstacle: CancelReason::Stalled,
@@ -125,12 +162,19 @@ impl Coordinator {
         }
     }
 
-    /// Returns true if this coordinator can continue with `rebuild`. It cannot if a switch proposed
-    /// by an earlier leader has committed in the meantime.
+    /// Returns true if this coordinator can continue with `rebuild`. It cannot if a pause or switch
+    /// proposed by an earlier leader has committed in the meantime.
     pub(super) fn can_continue(&self, rebuild: &Rebuild) -> bool {
-        let is_overtaken =
+        let is_before_switch =
             self.step < CoordinatorStep::Switch || self.step == CoordinatorStep::Cancel;
-        rebuild.id == self.rebuild.id && !(rebuild.stage == RebuildStage::Switched && is_overtaken)
+        let missed_switch = rebuild.stage == RebuildStage::Switched && is_before_switch;
+        let missed_pause = is_paused_online(rebuild) && self.paused_at.is_none();
+        rebuild.id == self.rebuild.id && !missed_switch && !missed_pause
+    }
+
+    /// Returns the time at which a resting coordinator needs to be ticked.
+    pub(super) const fn deadline(&self) -> Option<Time> {
+        if let CoordinatorStep::Rest(until) = self.step { Some(until) } else { None }
     }
 
     /// Retries failed calls, or cancels the rebuild if it has stalled.
@@ -139,6 +183,10 @@ impl Coordinator {
             if self.obstacle == CancelReason::Stalled { STALLED_TIMEOUTS } else { FULL_TIMEOUTS };
         if now.since(self.advanced_at) > host.election_timeout() * timeouts {
             self.cancel(self.obstacle);
+        }
+        if self.paused_at.is_some_and(|it| now.since(it) > pause_budget(host)) {
+            let is_explained = self.obstacle != CancelReason::Stalled;
+            self.cancel(if is_explained { self.obstacle } else { CancelReason::PauseTooLong });
         }
         self.unsent.append(&mut self.failed);
         self.advance(host, now);
@@ -172,6 +220,14 @@ impl Coordinator {
                 Exported::Page(page) => {
                     let has_evicted = self.reports.values().any(|it| it.has_evicted);
                     self.copy.on_page(page, !has_evicted && self.rebuild.plan.lost.is_empty());
+                }
+                Exported::Changes(ChangedPage { page, backlog }) => {
+                    let Some((shard, backlog)) = call.shard.zip(backlog) else {
+                        return self.cancel(CancelReason::FellBehind);
+                    };
+                    if self.step != CoordinatorStep::Copy {
+                        self.rounds.on_page(shard, page, backlog, catch_up_bytes(host));
+                    }
                 }
             },
             Response::Error(RequestError::Bad(BadRequest::InvalidItem | BadRequest::TooLarge)) => {
@@ -207,96 +263,219 @@ impl Coordinator {
 
     /// If the current step is complete, advances to the next step that has calls to make.
     fn advance(&mut self, host: &ReplicaHost, now: Time) {
-        use CoordinatorStep::{
-            Cancel, Conclude, Copy, Finish, Open, Prepare, Retire, Seal, Start, Survey, Switch,
-            Verify,
-        };
         while self.unsent.is_empty() && self.sent.is_empty() && self.failed.is_empty() {
             self.step = match self.step {
-                Start => {
-                    self.step_new(&RebuildAction::Fill(TransferPage::default()));
-                    Prepare
-                }
-                Prepare => {
-                    self.step_old(&RebuildAction::SealAndDetach);
-                    Seal
-                }
-                Seal => {
-                    let responding = self.old.iter().filter(|it| it.responds());
-                    self.unsent.extend(responding.map(|it| export(it.group, it.survivor, None, 0)));
-                    // Also survey uploaded data, because sessions in a backup may still have live
-                    // clients.
-                    let uploaded = self.new.iter().filter(|_| self.rebuild.plan.upload.is_some());
-                    self.unsent.extend(uploaded.map(|it| export(*it, None, None, 0)));
-                    Survey
-                }
-                Survey | Copy => {
-                    if self.copy_next(host, now) {
-                        self.step = Copy;
-                        continue;
-                    }
-                    self.step_new(&RebuildAction::Conclude(self.conclusion(host)));
-                    Conclude
-                }
-                Conclude => {
-                    self.unsent.extend(self.new.iter().map(|it| export(*it, None, None, 0)));
-                    Verify
-                }
-                Verify
-                    if self.fingerprint(self.new.iter().copied())
-                        != self.copied().and(self.rebuild.uploaded) =>
-                {
-                    return self.cancel(CancelReason::Mismatch);
-                }
-                Verify => {
-                    self.step_old(&RebuildAction::Enter(ShardPhase::Retired));
-                    // Query the survivors again. The query fails if a lost shard has regained a
-                    // leader.
-                    let survivors = self.old.iter().filter(|it| it.survivor.is_some());
-                    self.unsent.extend(survivors.map(|it| export(it.group, it.survivor, None, 0)));
-                    Retire
-                }
-                Retire => {
-                    sometimes!(RebuildSwitched);
-                    let revision = self.reports.values().map(|it| it.revision.0).max();
-                    self.update(RebuildUpdate::Switch(revision.unwrap_or(0)));
-                    Switch
-                }
-                Switch => {
-                    self.step_new(&RebuildAction::Enter(ShardPhase::Open));
-                    Open
-                }
-                Open => {
-                    self.update(RebuildUpdate::Finish);
-                    Finish
-                }
-                Finish | Cancel => return,
+                CoordinatorStep::Finish | CoordinatorStep::Cancel => return,
+                CoordinatorStep::Rest(until) if now < until => return,
+                step if step < CoordinatorStep::Conclude => self.next_copy_step(host, now),
+                _ => self.next_switch_step(now),
             };
         }
+    }
+
+    /// Starts and returns the step that follows one of those that fill the new shards.
+    fn next_copy_step(&mut self, host: &ReplicaHost, now: Time) -> CoordinatorStep {
+        use CoordinatorStep::{
+            CatchUp, Copy, FinalRound, Pause, Prepare, Rest, Round, Seal, Start, Survey, Track,
+        };
+        let is_online = self.rebuild.online.is_some();
+        match self.step {
+            Start => {
+                self.step_new(&RebuildAction::Fill(TransferPage::default()));
+                Prepare
+            }
+            Prepare if self.rebuild.stage == RebuildStage::Syncing => match self.rounds.round {
+                0 => {
+                    self.step_old(&RebuildAction::BeginRound(0));
+                    Track
+                }
+                resumed => self.begin_round(resumed, now),
+            },
+            Prepare | Pause => {
+                self.step_old(&RebuildAction::SealAndDetach);
+                Seal
+            }
+            Seal if is_online => {
+                self.survey();
+                self.rounds.begin(FINAL_ROUND, self.old.iter().map(|it| it.group), now);
+                self.catch_up_next(host);
+                FinalRound
+            }
+            Seal | Track => {
+                self.survey();
+                Survey
+            }
+            // Rest for as long as the page took, so that the copy uses at most half the time. A
+            // page that took very long was held up by a failure rather than by load.
+            Copy if is_online => {
+                Rest(now + now.since(self.page_began_at).min(host.election_timeout() / 4))
+            }
+            Survey | Copy | Rest(_) => match self.copy_next(host, now) {
+                true => Copy,
+                false if is_online => self.begin_round(1, now),
+                false => self.conclude(host),
+            },
+            Round | CatchUp => match self.catch_up_next(host) {
+                true => CatchUp,
+                false => self.end_round(host, now),
+            },
+            FinalRound => match self.catch_up_next(host) {
+                true => FinalRound,
+                false => self.conclude(host),
+            },
+            later => unreachable!("{later:?} does not fill the new shards"),
+        }
+    }
+
+    /// Starts and returns the step that follows one of those from `Conclude` to `Open`.
+    fn next_switch_step(&mut self, now: Time) -> CoordinatorStep {
+        use CoordinatorStep::{Cancel, Conclude, Finish, Open, Retire, Switch, Verify};
+        match self.step {
+            Conclude => {
+                self.unsent.extend(self.new.iter().map(|it| report(*it, None)));
+                Verify
+            }
+            Verify
+                if self.fingerprint(self.new.iter().copied())
+                    != self.copied().and(self.rebuild.uploaded) =>
+            {
+                self.cancel(CancelReason::Mismatch);
+                Cancel
+            }
+            Verify => {
+                self.step_old(&RebuildAction::Enter(ShardPhase::Retired));
+                // Query the survivors again. The query fails if a lost shard has regained a leader.
+                let survivors = self.old.iter().filter(|it| it.survivor.is_some());
+                self.unsent.extend(survivors.map(|it| report(it.group, it.survivor)));
+                Retire
+            }
+            Retire => {
+                sometimes!(RebuildSwitched);
+                let revision = self.reports.values().map(|it| it.revision.0).max();
+                self.update(RebuildUpdate::Switch(revision.unwrap_or(0)));
+                Switch
+            }
+            Switch => {
+                self.step_new(&RebuildAction::Enter(ShardPhase::Open));
+                Open
+            }
+            Open => {
+                // A coordinator that took over during the pause does not know when it began.
+                let began = self.paused_at.filter(|_| self.rebuild.stage == RebuildStage::Syncing);
+                let pause_ms = began.and_then(|it| now.since(it).as_millis().try_into().ok());
+                self.update(
+                    pause_ms.map_or(RebuildUpdate::Finish, RebuildUpdate::FinishAfterPause),
+                );
+                Finish
+            }
+            other => unreachable!("{other:?} is not part of the switch"),
+        }
+    }
+
+    fn end_round(&mut self, host: &ReplicaHost, now: Time) -> CoordinatorStep {
+        match self.rounds.end(now, pause_budget(host)) {
+            AfterRound::Continue => self.begin_round(self.rounds.round + 1, now),
+            AfterRound::Pause => {
+                self.paused_at = Some(now);
+                self.update(RebuildUpdate::Pause);
+                CoordinatorStep::Pause
+            }
+            AfterRound::GiveUp(reason) => {
+                self.cancel(reason);
+                CoordinatorStep::Cancel
+            }
+        }
+    }
+
+    /// Requests a report from each old shard that can provide one.
+    fn survey(&mut self) {
+        let responding = self.old.iter().filter(|it| it.responds());
+        self.unsent.extend(responding.map(|it| report(it.group, it.survivor)));
+        // Also survey uploaded data, because sessions in a backup may still have live clients.
+        let uploaded = self.new.iter().filter(|_| self.rebuild.plan.upload.is_some());
+        self.unsent.extend(uploaded.map(|it| report(*it, None)));
     }
 
     /// Writes the page that was just read, and starts reading the next one. Returns false if there
     /// is nothing left to do.
     fn copy_next(&mut self, host: &ReplicaHost, now: Time) -> bool {
         self.copy.set_total(self.copied().items);
+        self.page_began_at = now;
         if let Some((page, progress)) = self.copy.take_page() {
-            let request = Request::of_node(
-                GroupId::METADATA,
-                Body::Upload(Box::new(Upload { rebuild: self.rebuild.id, page })),
-            );
-            self.unsent.push(CoordinatorCall { shard: None, request });
+            self.write(0, page);
             if now.since(self.recorded_at) >= host.election_timeout() / 2 {
                 self.recorded_at = now;
                 self.update(RebuildUpdate::Progress(progress));
+                self.check_tracking();
             }
         }
-        // Scale the page size down along with the checkpoint size, which is small in the simulator.
-        let bytes_max = PAGE_BYTES_MAX.min(host.factory.limits.checkpoint_bytes / 8);
-        let next = self.copy.next_read(&self.old);
-        self.unsent.extend(
-            next.map(|(shard, from)| export(shard.group, shard.survivor, Some(from), bytes_max)),
-        );
+        if let Some((shard, from)) = self.copy.next_read(&self.old) {
+            let is_online = self.rebuild.online.is_some();
+            let bytes_max =
+                page_bytes(host, if is_online { ONLINE_PAGE_BYTES_MAX } else { PAGE_BYTES_MAX });
+            self.unsent.push(export(
+                shard.group,
+                shard.survivor,
+                ExportScope::All(from),
+                bytes_max,
+            ));
+        }
         !self.unsent.is_empty()
+    }
+
+    /// Asks the shard that is being copied whether it still tracks its changes. If it has given up,
+    /// there is no point in finishing the bulk copy.
+    fn check_tracking(&mut self) {
+        if self.rebuild.online.is_some()
+            && let Some((shard, _)) = self.copy.next_read(&self.old)
+        {
+            let scope = ExportScope::Changed(TransferCursor::default());
+            self.unsent.push(export(shard.group, None, scope, 0));
+        }
+    }
+
+    fn begin_round(&mut self, round: u64, now: Time) -> CoordinatorStep {
+        self.rounds.begin(round, self.old.iter().map(|it| it.group), now);
+        self.step_old(&RebuildAction::BeginRound(round));
+        CoordinatorStep::Round
+    }
+
+    /// Like [`Coordinator::copy_next`], but for a catch-up round. A round should be as short as
+    /// possible, so it reads several shards at once and does not rest.
+    fn catch_up_next(&mut self, host: &ReplicaHost) -> bool {
+        let round = self.rounds.round;
+        for page in self.rounds.take_pages() {
+            self.write(round, page);
+        }
+        if let Some(backlog) = self.rounds.take_backlog(self.old.len()) {
+            self.update(RebuildUpdate::Round { round, backlog });
+        }
+        let reads = self.rounds.next_reads();
+        let bytes_max = catch_up_bytes(host) / reads.len().max(1) as u64;
+        for (shard, from) in reads {
+            self.unsent.push(export(shard, None, ExportScope::Changed(from), bytes_max));
+        }
+        !self.unsent.is_empty()
+    }
+
+    fn write(&mut self, round: u64, page: TransferPage) {
+        let upload = Upload { rebuild: self.rebuild.id, round, page };
+        let request = Request::of_node(GroupId::METADATA, Body::Upload(Box::new(upload)));
+        self.unsent.push(CoordinatorCall { shard: None, request });
+    }
+
+    /// Completes the new shards. An online rebuild also records where each old shard ended, which
+    /// lets watches prove that they can continue.
+    fn conclude(&mut self, host: &ReplicaHost) -> CoordinatorStep {
+        self.step_new(&RebuildAction::Conclude(self.conclusion(host)));
+        if self.rebuild.online.is_some() {
+            let last = |(group, it): (&GroupId, &ShardReport)| LastRevision {
+                group: *group,
+                revision: it.revision,
+            };
+            self.update(RebuildUpdate::Sealed(self.reports.iter().map(last).collect()));
+        }
+        CoordinatorStep::Conclude
     }
 
     /// Returns the combined fingerprint of the old shards that are being copied.
@@ -362,13 +541,38 @@ impl Coordinator {
     }
 }
 
+fn is_paused_online(rebuild: &Rebuild) -> bool {
+    rebuild.online.is_some() && rebuild.stage == RebuildStage::Copying
+}
+
+/// Returns how long an online rebuild may pause writes. Paused requests fail after two thirds of
+/// the request timeout, so this leaves time to reopen the old shards before they do.
+fn pause_budget(host: &ReplicaHost) -> Duration {
+    host.requests.timeout() / 2
+}
+
+/// Scales a page size down along with the checkpoint size, which is small in the simulator.
+fn page_bytes(host: &ReplicaHost, bytes_max: u64) -> u64 {
+    bytes_max.min(host.factory.limits.checkpoint_bytes / 8)
+}
+
+/// Returns the page size for catch-up rounds. It is scaled down less, since small pages would let
+/// the writers outrun the copy.
+fn catch_up_bytes(host: &ReplicaHost) -> u64 {
+    PAGE_BYTES_MAX.min(host.factory.limits.checkpoint_bytes)
+}
+
+fn report(group: GroupId, survivor: Option<NodeId>) -> CoordinatorCall {
+    export(group, survivor, ExportScope::Report, 0)
+}
+
 fn export(
     group: GroupId,
     survivor: Option<NodeId>,
-    from: Option<TransferCursor>,
+    scope: ExportScope,
     bytes_max: u64,
 ) -> CoordinatorCall {
-    let query = StateQuery::Export(Box::new(ExportQuery { from, bytes_max, survivor }));
+    let query = StateQuery::Export(Box::new(ExportQuery { scope, bytes_max, survivor }));
     CoordinatorCall { shard: Some(group), request: Request::of_node(group, Body::Read(query)) }
 }
 

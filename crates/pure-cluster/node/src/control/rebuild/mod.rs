@@ -15,6 +15,10 @@
 //! Writes are paused from the time the old shards are sealed until the new ones open. Before the
 //! switch, the rebuild can be cancelled, which reopens the old shards.
 //!
+//! Reshaping an etcd keyspace is an *online* rebuild. It copies the data before it seals the old
+//! shards, and then catches up with the writes, so that only the last few changes are copied during
+//! the pause (see [`catch_up`]).
+//!
 //! The old and new shards never accept writes at the same time. New shards open only after the
 //! metadata has recorded the switch, and sealed shards reopen only after it has recorded a
 //! cancellation.
@@ -26,6 +30,7 @@
 //! A rebuild that may lose writes also ends all sessions. Their clients may still believe that they
 //! hold locks, so the new shards grant no locks until a *lock delay* has passed.
 
+mod catch_up;
 mod coordinator;
 mod copy;
 pub(crate) mod salvage;
@@ -36,6 +41,7 @@ use crate::pipeline::subrequests::{Continuation, Subrequests};
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use any_model::State;
 use base::{GroupId, Index, Time};
 use coordinator::{Coordinator, step_request};
 use core::time::Duration;
@@ -65,7 +71,7 @@ pub(crate) struct RebuildControl {
 
 impl RebuildControl {
     /// Starts, advances or stops the coordinator, and opens local shards whose rebuild has ended.
-    /// Runs once per heartbeat interval.
+    /// Runs once per heartbeat interval, and whenever [`RebuildControl::is_due`] returns true.
     pub(crate) fn tick(
         &mut self,
         host: &ReplicaHost,
@@ -97,6 +103,18 @@ impl RebuildControl {
             coordinator.tick(host, now);
             coordinator.send_calls(subrequests, &mut self.last_call);
         }
+    }
+
+    /// Returns true if something should not wait for the next heartbeat: the rebuild has reached a
+    /// new stage, or the coordinator has finished resting.
+    pub(crate) fn is_due(&self, host: &ReplicaHost, now: Time) -> bool {
+        let newest = host.metadata().and_then(|it| it.rebuilds().newest());
+        newest.is_some_and(|it| self.reported != Some((it.id, it.stage)))
+            || self.deadline().is_some_and(|it| it <= now)
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        self.coordinator.as_ref()?.deadline()
     }
 
     /// Handles the response to one of the coordinator's calls.
@@ -131,7 +149,12 @@ impl RebuildControl {
             let group = replica.log.sender.group;
             let RebuildState { rebuild, phase, lock_delay_ms, .. } =
                 replica.machine().rebuild_state();
-            let action = if phase != ShardPhase::Open {
+            // An old shard of an online rebuild is still open. If the rebuild is cancelled, opening
+            // it again stops it from tracking its changes.
+            let tracked = replica.machine().service().and_then(State::tracked_rebuild);
+            let cancelled = tracked.filter(|it| has_ended(metadata, group, *it));
+            let rebuild = cancelled.unwrap_or(rebuild);
+            let action = if phase != ShardPhase::Open || cancelled.is_some() {
                 has_ended(metadata, group, rebuild)
                     .then_some(RebuildAction::Enter(ShardPhase::Open))
             } else if lock_delay_ms > 0 {

@@ -45,7 +45,7 @@ use base::consistency::{Freshness, Positions};
 use base::limits::LOADED_VALUES_BYTES_MAX;
 use base::{GroupId, KeyspaceId, NodeId, RequestId, Time};
 use model::contract::{Command as _, Filter as _, Operation, Query as _};
-use model::{BadRequest, Route, Unavailable};
+use model::{BadRequest, KeyRange, Route, Unavailable};
 use paused::PausedRequests;
 use quiescent::{QuiescentRead, QuiescentReads, ReadWaiter};
 use references::ReferenceResolver;
@@ -478,11 +478,26 @@ pub(crate) fn shard_of_watch(groups: &Groups, open: &WatchOpen) -> Result<GroupI
         let is_own = open.shard.is_none_or(|group| group.0 == open.keyspace.0);
         return is_own.then_some(GroupId(open.keyspace.0)).ok_or(BadRequest::NoSuchShard.into());
     }
-    let keyspace = groups.keyspace(open.keyspace).ok_or(BadRequest::NoSuchKeyspace)?;
-    let shard = match (open.shard, keyspace.spread()) {
-        (Some(group), _) => named_shard(groups, open.keyspace, group)?,
-        (None, spread) if spread.count == 1 => 0,
-        (None, spread) => spread.of_range(&open.filter.keys()).ok_or(spread.reject_range())?,
+    match open.shard {
+        Some(group) => {
+            groups.keyspace(open.keyspace).ok_or(BadRequest::NoSuchKeyspace)?;
+            named_shard(groups, open.keyspace, group)?;
+            Ok(group)
+        }
+        None => shard_of_keys(groups, open.keyspace, &open.filter.keys()),
+    }
+}
+
+/// Returns the shard of a named keyspace that holds all of the given keys.
+pub(crate) fn shard_of_keys(
+    groups: &Groups,
+    keyspace: KeyspaceId,
+    keys: &KeyRange,
+) -> Result<GroupId, RequestError> {
+    let keyspace = groups.keyspace(keyspace).ok_or(BadRequest::NoSuchKeyspace)?;
+    let shard = match keyspace.spread() {
+        spread if spread.count == 1 => 0,
+        spread => spread.of_range(keys).ok_or(spread.reject_range())?,
     };
     keyspace.group(shard).ok_or(BadRequest::NoSuchKeyspace.into())
 }

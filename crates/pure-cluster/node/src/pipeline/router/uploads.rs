@@ -37,7 +37,7 @@ impl Uploads {
         now: Time,
         id: RequestId,
         request: &Request,
-        Upload { rebuild, page }: Upload,
+        Upload { rebuild, round, page }: Upload,
     ) -> ExecuteResult {
         let metadata =
             host.metadata().filter(|it| it.applied() >= rebuild).ok_or(Unavailable::Rebuilding)?;
@@ -72,7 +72,11 @@ impl Uploads {
         host.disk.space.admit_page(bytes as u64, host.disk.least_headroom(holders))?;
         host.requests.admit(now, id, request, GroupId::METADATA, bytes)?;
         for (group, items) in parts {
-            let action = RebuildAction::Fill(TransferPage { items, next: None, ..page });
+            let page = TransferPage { items, next: None, ..page };
+            let action = match round {
+                0 => RebuildAction::Fill(page),
+                _ => RebuildAction::Update { round, page },
+            };
             self.send(subrequests, id, group, RebuildStep { rebuild, action });
         }
         Ok(None)

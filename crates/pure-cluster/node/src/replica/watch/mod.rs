@@ -79,6 +79,22 @@ pub(crate) struct WatchStart {
     credit: u32,
 }
 
+impl WatchStart {
+    /// Returns true if the watch needs no events up to and including `revision`.
+    pub(crate) fn is_beyond(&self, revision: Revision) -> bool {
+        self.from.is_none_or(|from| from > revision)
+    }
+
+    /// Moves the start forward to `revision`, if it is earlier.
+    pub(crate) fn skip_to(&mut self, revision: Revision) {
+        self.from = self.from.map(|from| from.max(revision));
+    }
+
+    pub(crate) const fn filter(&self) -> &Filter {
+        &self.filter
+    }
+}
+
 impl From<WatchOpen> for WatchStart {
     fn from(WatchOpen { filter, from, credit, .. }: WatchOpen) -> Self {
         Self { filter, from, credit }
@@ -205,6 +221,14 @@ impl Watches {
 
     /// Closes all watches, and returns the parameters needed to resume each of them elsewhere.
     fn take_all(&mut self) -> Vec<(WatchKey, WatchStart)> {
+        self.take_if(|_| true)
+    }
+
+    /// Like [`Watches::take_all`], but only for the matching watches.
+    pub(crate) fn take_if(
+        &mut self,
+        is_taken: impl Fn(&WatchStart) -> bool,
+    ) -> Vec<(WatchKey, WatchStart)> {
         let start = |(key, watch): (&WatchKey, &Watch)| {
             let (feed, next) = self.cursor(*key)?;
             let (filter, from) = self.feeds.unread(feed, next.max(watch.after_progress))?;
@@ -213,7 +237,7 @@ impl Watches {
                 WatchStart { filter: filter.clone(), from: Some(from), credit: watch.credit },
             ))
         };
-        let all: Vec<_> = self.open.iter().filter_map(start).collect();
+        let all: Vec<_> = self.open.iter().filter_map(start).filter(|it| is_taken(&it.1)).collect();
         all.iter().for_each(|(key, _)| self.close(*key));
         all
     }

@@ -13,6 +13,7 @@ use base::limits::{WATCH_BACKLOG_BYTES_MAX, WATCH_BATCH_REVISIONS_MAX};
 use base::{NodeId, RequestId, Revision, Time};
 use core::time::Duration;
 use model::contract::{Change as _, Filter as _, NotRetained, Page};
+use model::machine::rebuild::ShardPhase;
 
 /// The maximum number of revisions in a poll response. It is large because a relay only receives
 /// one response per round trip.
@@ -147,7 +148,13 @@ impl Polls {
                     |it: &&Page<Events>| it.events.is_empty() && it.next > state.revision();
                 let idle = page.as_ref().ok().filter(is_idle).map(|it| it.next);
                 poll.next = idle.unwrap_or(poll.next);
-                let limit = if poll.next > *from { PROGRESS_INTERVAL } else { wait_max };
+                let limit = match state.rebuild_state().phase {
+                    _ if poll.next <= *from => wait_max,
+                    ShardPhase::Open => PROGRESS_INTERVAL,
+                    // The relay has to reach a sealed shard's last revision before its watches can
+                    // move to the new shards.
+                    _ => Duration::ZERO,
+                };
                 if idle.is_none()
                     || poll.mode != PollMode::Wait
                     || expects_entries && waited >= limit

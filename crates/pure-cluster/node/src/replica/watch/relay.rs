@@ -124,6 +124,25 @@ impl Relay {
         self.joining.insert(key, Joining { start, after_poll: self.last_poll, deadline });
     }
 
+    /// Closes the matching watches, and returns the arguments for [`Relay::open`] that resume each
+    /// of them elsewhere.
+    pub(crate) fn take_if(
+        &mut self,
+        is_taken: impl Fn(&WatchStart) -> bool,
+    ) -> Vec<(WatchKey, WatchStart, Option<Time>)> {
+        let open = self.watches.take_if(&is_taken).into_iter();
+        let mut taken: Vec<_> = open.map(|(key, start)| (key, start, None)).collect();
+        for (key, joining) in core::mem::take(&mut self.joining) {
+            if is_taken(&joining.start) {
+                taken.push((key, joining.start, joining.deadline));
+            } else {
+                self.joining.insert(key, joining);
+            }
+        }
+        taken.iter().for_each(|(key, ..)| self.close(*key));
+        taken
+    }
+
     pub(crate) fn close(&mut self, key: WatchKey) {
         self.joining.remove(&key);
         self.progress.remove(&key);

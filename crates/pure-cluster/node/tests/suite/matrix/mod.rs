@@ -14,6 +14,7 @@ mod formats;
 mod full_disk;
 mod health;
 mod lost_disk;
+mod online_rebuild;
 mod prompt;
 mod quota;
 mod rebuild;

@@ -1,4 +1,4 @@
-//! Tests online rebuilds, in which a keyspace gets new shards because it is reshaped, restored or
+//! Tests rebuilds, in which a keyspace gets new shards because it is reshaped, restored or
 //! recovered.
 
 #![expect(
@@ -43,7 +43,7 @@ const LOCKS_DELAYED: Response =
     Response::Error(model::RequestError::Unavailable(Unavailable::LocksDelayed));
 const NOT_LOST: Response = Response::KeyspaceUnchanged(KeyspaceError::NotLost);
 
-fn groups(site: &Site, keyspace: Keyspace) -> Vec<GroupId> {
+pub(super) fn groups(site: &Site, keyspace: Keyspace) -> Vec<GroupId> {
     metadata(&site.cluster)
         .keyspaces()
         .get(keyspace.id())
@@ -54,11 +54,11 @@ fn groups(site: &Site, keyspace: Keyspace) -> Vec<GroupId> {
         .collect()
 }
 
-fn plan(site: &Site, keyspace: Keyspace, kind: RebuildKind) -> RebuildPlan {
+pub(super) fn plan(site: &Site, keyspace: Keyspace, kind: RebuildKind) -> RebuildPlan {
     RebuildPlan::new(kind, Some(groups(site, keyspace)[0]))
 }
 
-fn change(site: &mut Site, change: KeyspaceChange) -> Result<(), Response> {
+pub(super) fn change(site: &mut Site, change: KeyspaceChange) -> Result<(), Response> {
     let at = site.running()[0];
     match site.cluster.execute(at, crate::harness::as_administrator(Body::ChangeKeyspaces(change)))
     {
@@ -69,7 +69,11 @@ fn change(site: &mut Site, change: KeyspaceChange) -> Result<(), Response> {
 
 /// Starts a rebuild that changes the protocol. For a sharded keyspace, it also changes the number
 /// of shards.
-fn try_begin(site: &mut Site, keyspace: Keyspace, plan: RebuildPlan) -> Result<Index, Response> {
+pub(super) fn try_begin(
+    site: &mut Site,
+    keyspace: Keyspace,
+    plan: RebuildPlan,
+) -> Result<Index, Response> {
     let protocol = ProtocolKind::ALL.iter().copied().find(|it| *it != protocol());
     let shards = match groups(site, keyspace).len() {
         1 => 1,
@@ -81,7 +85,7 @@ fn try_begin(site: &mut Site, keyspace: Keyspace, plan: RebuildPlan) -> Result<I
     Ok(metadata(&site.cluster).rebuilds().newest().unwrap().id)
 }
 
-fn await_end(site: &mut Site) -> RebuildStage {
+pub(super) fn await_end(site: &mut Site) -> RebuildStage {
     for _ in 0..200 {
         match metadata(&site.cluster).rebuilds().newest().unwrap() {
             it if it.is_running() => site.wait(Duration::from_millis(500)),
@@ -102,7 +106,7 @@ pub(super) fn reshape_all(site: &mut Site) {
     NAMED.into_iter().chain([Keyspace::ManyShards]).for_each(|it| reshape(site, it));
 }
 
-fn read(site: &mut Site, client: Client, key: &str) -> Option<String> {
+pub(super) fn read(site: &mut Site, client: Client, key: &str) -> Option<String> {
     client.read(site, key, LINEARIZABLE).unwrap().map(|it| String::from_utf8(it.into()).unwrap())
 }
 
@@ -128,8 +132,11 @@ fn a_reshape_keeps_keys_locks_and_idempotent_writes(site: &mut Site) {
             assert_eq!(client.read(site, KEY, Consistency::EVENTUAL), Ok(Some("later".into())));
             assert_eq!(read(site, client, "/lock").as_deref(), Some("holder"), "{client:?}");
         }
-        let ended = (watch, WatchEvent::Error(Unavailable::Rebuilding.into()));
-        site.cluster.run(|it| it.watched.contains(&ended));
+        // The watches of an etcd keyspace continue, which `online_rebuild` tests.
+        if matches!(keyspace, Keyspace::ZooKeeper | Keyspace::Consul) {
+            let ended = (watch, WatchEvent::Error(Unavailable::Rebuilding.into()));
+            site.cluster.run(|it| it.watched.contains(&ended));
+        }
         for mut command in release {
             // A ZooKeeper client reconnects after a rebuild.
             if let any_model::Command::ZooKeeper(zookeeper::Command::Close { session }) =
@@ -173,7 +180,7 @@ fn upload(site: &mut Site, rebuild: Index, shards: Vec<ShardUpload>, skipped: us
     let fingerprint = shards.iter().map(ShardUpload::fingerprint).reduce(|a, b| a.and(b)).unwrap();
     for page in shards.into_iter().flatten().skip(skipped) {
         // The new shards may have no leaders yet.
-        let request = plain(Body::Upload(Upload { rebuild, page }.into()));
+        let request = plain(Body::Upload(Upload { rebuild, round: 0, page }.into()));
         assert!((0..10).any(|_| site.cluster.execute(0, request.clone()) == Response::Done));
     }
     change(site, KeyspaceChange::UpdateRebuild(rebuild, RebuildUpdate::Uploaded(fingerprint)))
@@ -366,9 +373,8 @@ fn enable_authentication(site: &mut Site) {
     assert!(matches!(change_users(site, begin), Response::Users(Ok(_))));
 }
 
-/// Returns true if the shard itself knows the latest revocation, and therefore rejects requests
-/// from nodes that do not.
-fn is_fenced(site: &mut Site, keyspace: Keyspace) -> bool {
+/// Returns the state of an etcd shard, restored from a snapshot of its leader.
+pub(super) fn leader_state(site: &mut Site, keyspace: Keyspace) -> any_model::State {
     let group = site.group(keyspace);
     let request = Request::new(
         Caller::Node,
@@ -382,8 +388,15 @@ fn is_fenced(site: &mut Site, keyspace: Keyspace) -> bool {
     let mut restore =
         any_model::Restore::new(any_model::ServiceKind::Etcd, base::KeyspaceId(group.0));
     std::iter::from_fn(|| snapshot.next_chunk()).for_each(|chunk| restore.add(&chunk).unwrap());
+    restore.finish().unwrap()
+}
+
+/// Returns true if the shard itself knows the latest revocation, and therefore rejects requests
+/// from nodes that do not.
+fn is_fenced(site: &mut Site, keyspace: Keyspace) -> bool {
+    let state = leader_state(site, keyspace);
     let fence = metadata(&site.cluster).users().fence();
-    fence > 0 && restore.finish().unwrap().fence() == fence
+    fence > 0 && state.fence() == fence
 }
 
 #[test]

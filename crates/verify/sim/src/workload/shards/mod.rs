@@ -10,6 +10,7 @@
 //! even if its shard has moved, and must take effect exactly once.
 
 pub(crate) mod churn;
+pub(crate) mod rebuild_writers;
 pub(crate) mod rebuilds;
 pub(crate) mod rebuilt;
 pub(crate) mod settled;

@@ -2,7 +2,8 @@
 //! from backups, and cancels some of these rebuilds.
 //!
 //! Faults are targeted at the individual steps. After the faults end, the last rebuild must finish,
-//! and no rebuild may have found a mismatch between old and new shards.
+//! and no rebuild may have found a mismatch between old and new shards. Pages of an online copy are
+//! also sent again later, as if a former coordinator's messages had been delayed.
 //!
 //! Every key in a backup has that backup's number as its value. A read of the restored keyspace
 //! must therefore return exactly one complete backup.
@@ -30,14 +31,15 @@ use metadata::rebuild::{
 use metadata::state::Metadata;
 use model::Envelope;
 use model::machine::entry::{Payload, decode};
-use model::machine::rebuild::RebuildAction;
+use model::machine::rebuild::{RebuildAction, RebuildStep};
 use model::transfer::{Fingerprint, TransferCursor, TransferPage};
-use node::event::{Body, Request, Response};
+use node::event::{Body, Caller, Request, Response};
 use node::request::export::Upload;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 const RESTORED: &str = "restored";
 const BACKUP_KEYS: u64 = 6;
+const REMEMBERED_PAGES: usize = 16;
 const OPERATOR: usize = 0;
 const READER: usize = 1;
 
@@ -65,6 +67,8 @@ pub(crate) struct RebuildOperator {
     upload: (Index, usize),
     /// The number of entries in each group's log that have been scanned for rebuild steps.
     searched: BTreeMap<GroupId, usize>,
+    /// The last few pages that a new shard has imported.
+    pages: VecDeque<(GroupId, Box<RebuildStep>)>,
     is_stopped: bool,
 }
 
@@ -135,6 +139,7 @@ impl RebuildOperator {
             seen_backup: 0,
             upload: Default::default(),
             searched: BTreeMap::new(),
+            pages: VecDeque::new(),
             is_stopped: false,
         }
     }
@@ -177,10 +182,10 @@ impl RebuildOperator {
         }
     }
 
-    /// Returns true if a shard has applied a rebuild step since the last call. Most page uploads
-    /// are ignored.
-    fn has_new_step(&mut self, world: &World) -> bool {
-        let mut steps = 0;
+    /// Returns true if a shard has applied a rebuild step since the last call. Most pages are not
+    /// counted, because there are so many of them.
+    fn has_new_step(&mut self, world: &mut World) -> bool {
+        let mut steps = Vec::new();
         for shard in world.hosts.keyspaces().filter_map(|it| it.shards.first()) {
             let log = world.invariants.logs.of(shard.group);
             let searched = self.searched.insert(shard.group, log.len()).unwrap_or(0);
@@ -188,13 +193,38 @@ impl RebuildOperator {
                 if let Ok((_, Payload::Rebuild(step))) =
                     decode::<etcd::Data>(line.entry.body.clone())
                 {
-                    steps += u32::from(
-                        !matches!(step.action, RebuildAction::Fill(_)) || self.prng.chance(1, 4),
-                    );
+                    steps.push((shard.group, step));
                 }
             }
         }
-        steps > 0
+        let mut is_counted = false;
+        for (group, step) in steps {
+            if let RebuildAction::Update { .. } = step.action {
+                self.resend_page(group, world);
+            }
+            if let RebuildAction::Fill(_) | RebuildAction::Update { .. } = step.action {
+                is_counted |= self.prng.chance(1, 8);
+                self.pages.push_front((group, step));
+                self.pages.truncate(REMEMBERED_PAGES);
+            } else {
+                is_counted = true;
+            }
+        }
+        is_counted
+    }
+
+    /// Sometimes sends a new shard a page that it has imported before.
+    fn resend_page(&mut self, group: GroupId, world: &mut World) {
+        let pages: Vec<_> = self.pages.iter().filter(|it| it.0 == group).map(|it| &it.1).collect();
+        let leads =
+            |node: &usize| world.hosts.at(*node).lane.as_ref().is_some_and(|it| it.leads(group));
+        if self.prng.chance(1, 2)
+            && let Some(step) = self.prng.pick(&pages)
+            && let Some(node) = world.up().into_iter().find(leads)
+        {
+            let body = Body::Rebuild((*step).clone());
+            world.request(node, Request::new(Caller::Node, KeyspaceId(group.0), body));
+        }
     }
 
     fn strike(&mut self, world: &mut World) {
@@ -235,13 +265,15 @@ impl RebuildOperator {
                 };
                 Some((
                     OperatorRequest::Upload(*id, number),
-                    generate::of_cluster(Body::Upload(Upload { rebuild: *id, page }.into())),
+                    generate::of_cluster(Body::Upload(
+                        Upload { rebuild: *id, round: 0, page }.into(),
+                    )),
                 ))
             }
             Some(_) => None,
             None if self.is_stopped => None,
             None if metadata.keyspaces().get(KeyspaceId::named(NAME)).is_none() => {
-                change(KeyspaceChange::Create(self.shape(NAME, world)))
+                change(KeyspaceChange::Create(shape(NAME, &mut self.prng, world)))
             }
             None => {
                 let name =
@@ -259,23 +291,11 @@ impl RebuildOperator {
                     };
                 }
                 change(KeyspaceChange::BeginRebuild(
-                    self.shape(name, world),
+                    shape(name, &mut self.prng, world),
                     plan.into(),
                     Default::default(),
                 ))
             }
-        }
-    }
-
-    fn shape(&mut self, name: &str, world: &World) -> NewKeyspace {
-        NewKeyspace {
-            name: name.into(),
-            service: ServiceKind::Etcd,
-            shards: self.prng.between(1, 3) as usize,
-            // If members can leave, the remaining nodes must be able to hold all replicas.
-            replicas: Some((world.size() - usize::from(world.params.changes_members())).min(3)),
-            partition: Partition::default(),
-            protocol: self.prng.pick(ProtocolKind::ALL).copied(),
         }
     }
 
@@ -300,6 +320,21 @@ impl RebuildOperator {
             (_, other) => return Some(describe::unexpected(other)),
         }
         None
+    }
+}
+
+/// Returns a random layout for a keyspace.
+pub(super) fn shape(name: &str, prng: &mut Prng, world: &World) -> NewKeyspace {
+    // The clients of this keyspace use transactions within a prefix.
+    let by_prefix = Partition { delimiter: b'/', depth: 1, skips_leading_delimiter: true };
+    NewKeyspace {
+        name: name.into(),
+        service: ServiceKind::Etcd,
+        shards: prng.between(1, 3) as usize,
+        // If members can leave, the remaining nodes must be able to hold all replicas.
+        replicas: Some((world.size() - usize::from(world.params.changes_members())).min(3)),
+        partition: if name == NAME { by_prefix } else { Partition::default() },
+        protocol: prng.pick(ProtocolKind::ALL).copied(),
     }
 }
 

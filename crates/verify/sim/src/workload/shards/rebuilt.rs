@@ -75,6 +75,7 @@ struct CounterWatch {
     from: Option<Revision>,
     /// The last version received, or `None` if events may have been skipped since then.
     version: Option<u64>,
+    is_slow: bool,
 }
 
 /// The timer for an actor's next request.
@@ -191,7 +192,7 @@ impl RebuiltClients {
             return;
         };
         let next = match actor {
-            WATCHER => return self.watch.open(node, world),
+            WATCHER => return self.watch.act(node, &mut self.prng, world),
             HOLDER => Some(self.next_of_holder()),
             0..COUNTERS => self.counters.get(actor).map(|it| {
                 let sequence = Some((actor as u64 + 1, it.acknowledged + 1));
@@ -334,10 +335,16 @@ impl RebuiltClients {
 }
 
 impl CounterWatch {
-    fn open(&mut self, node: usize, world: &mut World) {
-        if self.open.is_some() {
+    /// Opens the watch, or lets it receive another batch. Some watches get their credit one batch at
+    /// a time, so that they are behind when the keyspace switches to its new shards.
+    fn act(&mut self, node: usize, prng: &mut Prng, world: &mut World) {
+        if let Some((node, key)) = self.open {
+            if self.is_slow && prng.chance(1, 6) {
+                world.deliver(node, Event::Credit { keys: vec![key], batches: 1 });
+            }
             return;
         }
+        self.is_slow = prng.chance(1, 2);
         let filter = WatchFilter {
             range: KeyRange::One(counter_key(0)),
             no_put: false,
@@ -352,7 +359,7 @@ impl CounterWatch {
             shard: None,
             filter: filter.into(),
             from: self.from,
-            credit: 1 << 20,
+            credit: if self.is_slow { 1 } else { 1 << 20 },
         };
         world.deliver(node, Event::Watch { key, open });
         self.open = Some((node, key));
@@ -432,7 +439,7 @@ pub(super) mod tests {
     use super::*;
     use etcd::{KeyValue, RangeResult};
 
-    fn response(revision: u64, result: OpResult) -> Response {
+    pub(in super::super) fn response(revision: u64, result: OpResult) -> Response {
         let response = etcd::Response { revision: Revision(revision), result: Ok(result) };
         Response::Service(ServiceResponse::Etcd(response))
     }

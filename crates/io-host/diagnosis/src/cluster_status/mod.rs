@@ -1,5 +1,7 @@
 //! Merges the shard reports of individual members into a cluster-wide view.
 
+mod layout;
+
 use base::{NodeId, mutant};
 use placement::tolerance::{Group, VoterSet};
 use proto::etcdserverpb::Member;

@@ -47,20 +47,17 @@ impl Relays {
         Some(relay)
     }
 
-    /// Starts opening a watch. The client waits for it to open until `deadline`.
+    /// Starts opening a watch. The client waits for it to open until `deadline`, or has already
+    /// been told that it is open if that is `None`.
     pub(super) fn open(
         &mut self,
         group: GroupId,
         key: WatchKey,
         start: WatchStart,
-        deadline: Time,
+        deadline: Option<Time>,
     ) {
         self.touched.insert(group);
-        self.all.entry(group).or_insert_with(|| Relay::new(&start)).open(
-            key,
-            start,
-            Some(deadline),
-        );
+        self.all.entry(group).or_insert_with(|| Relay::new(&start)).open(key, start, deadline);
     }
 
     /// Moves the watches of a local replica to a relay, and returns their keys.

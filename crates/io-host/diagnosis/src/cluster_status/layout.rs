@@ -1,7 +1,7 @@
 //! Converts member reports into the input of [`placement::risk`], so that CLI commands apply the
 //! same safety checks as the metadata group.
 
-use crate::cluster_status::ClusterStatus;
+use super::ClusterStatus;
 use placement::risk::{GroupId, KeyspaceId, KeyspaceLayout, Layout, NodeId, ShardLayout};
 use proto::trimaranpb::Shard;
 

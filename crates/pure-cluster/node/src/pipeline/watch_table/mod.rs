@@ -5,8 +5,13 @@
 //! moves away, the local replica stops receiving entries, and a relay takes over the watch by
 //! polling another node. If permissions change, all watches are authorized again.
 //!
+//! After an online rebuild, watches move to the keyspace's new shards (see [`Handover`]).
+//!
 //! A watch is terminated with an error if its shard is deleted, if its permission is revoked, or if
 //! the node can no longer confirm that its auth state is current.
+
+mod handover;
+mod relays;
 
 use crate::event::{
     Action, NO_TERM, Queues, Request, RequestError, Response, Served, WatchEvent, WatchOpen,
@@ -15,13 +20,12 @@ use crate::host::ReplicaHost;
 use crate::host::groups::{Groups, Selection};
 use crate::pipeline::authorizer::{Authorizer, users_are_fresh, users_are_trusted};
 use crate::pipeline::execute::ExecuteResult;
-use crate::pipeline::relays::Relays;
-use crate::pipeline::router::shard_of_watch;
+use crate::pipeline::router::{shard_of_keys, shard_of_watch};
 use crate::pipeline::subrequests::Subrequests;
 use crate::replica::Replica;
-use crate::replica::watch::Watches;
 use crate::replica::watch::polls::{PollConditions, PollResult, read_history};
 use crate::replica::watch::relay::Relay;
+use crate::replica::watch::{WatchStart, Watches};
 use crate::request::admission::Requests;
 use crate::request::cost;
 use crate::request::poll::{Poll, PollMode};
@@ -33,12 +37,14 @@ use any_model::ServiceKind;
 use any_model::purpose::RequestPurpose;
 use base::consistency::Freshness;
 use base::limits::WATCHES_MAX;
-use base::{GroupId, KeyspaceId, RequestId, Time, WatchKey, mutant};
+use base::{GroupId, Index, KeyspaceId, RequestId, Time, WatchKey, mutant};
 use core::ops::Bound;
+use handover::Handover;
 use metadata::protection::Protection;
 use metadata::users::Users;
 use model::contract::{Filter as _, NotRetained};
 use model::{BadRequest, Forbidden, Unavailable};
+use relays::Relays;
 
 /// The number of watches that are reauthorized per turn. At this rate, all of them are checked in
 /// less than a second.
@@ -59,6 +65,9 @@ pub(crate) struct WatchTable {
     /// The protection level against which all watches have been authorized while authentication is
     /// disabled.
     checked_level: Protection,
+    handover: Option<Handover>,
+    /// The most recent rebuild for which a handover was started.
+    handed_over: Index,
 }
 
 #[derive(Debug)]
@@ -67,6 +76,8 @@ struct WatchEntry {
     group: GroupId,
     /// Whether the watch is served by a relay rather than by the local replica.
     is_relayed: bool,
+    /// Whether the client named the shard, in which case the watch cannot move to another one.
+    is_pinned: bool,
     /// The caller and keys, for reauthorization. `None` if the watch was opened without credentials
     /// while authentication was disabled.
     request: Option<Box<WatchOpen>>,
@@ -131,12 +142,13 @@ impl WatchTable {
         if self.all.len() >= WATCHES_MAX {
             return Err(Unavailable::TooManyRequests.into());
         }
-        let entry = WatchEntry { keyspace, group, is_relayed: false, request, purpose };
-        if let Some(service) = relayed_service(&host.groups, group, &open) {
+        let is_pinned = open.shard.is_some();
+        let entry = WatchEntry { keyspace, group, is_relayed: false, is_pinned, request, purpose };
+        if let Some(service) = relayed_service(&host.groups, group, keyspace) {
             if service != open.filter.service() {
                 return Err(BadRequest::NoSuchKeyspace.into());
             }
-            self.relays.open(group, key, open.into(), now + host.requests.timeout());
+            self.relays.open(group, key, open.into(), Some(now + host.requests.timeout()));
             self.all.insert(key, WatchEntry { is_relayed: true, ..entry });
             return Ok(());
         }
@@ -254,9 +266,9 @@ impl WatchTable {
         self.relays.count(queues);
     }
 
-    /// Returns the next time at which relayed watches need a turn.
+    /// Returns the next time at which relayed watches or a handover need a turn.
     pub(crate) fn deadline(&self) -> Option<Time> {
-        self.relays.deadline()
+        base::time::earliest(self.relays.deadline(), self.handover.as_ref().map(|it| it.until))
     }
 
     /// Handles a poll from a node that relays the changes of a local replica.
@@ -331,11 +343,102 @@ impl WatchTable {
                 self.watched.insert(group);
             }
         }
-        let is_gone = |group| host.groups.is_gone(group);
-        if self.relays.groups().any(is_gone) {
-            self.on_gone(&host.groups, is_gone, NO_TERM, out);
+        let is_gone = |it: &GroupId| host.groups.is_gone(*it) && !self.is_handing_over(*it);
+        let gone: BTreeSet<GroupId> = self.relays.groups().filter(is_gone).collect();
+        if !gone.is_empty() {
+            self.on_gone(&host.groups, |it| gone.contains(&it), NO_TERM, out);
         }
         self.relays.tick(now, out).iter().for_each(|key| drop(self.all.remove(key)));
+    }
+
+    /// Starts a handover if an online rebuild has just switched. This must be called before any
+    /// deleted groups are cleaned up.
+    pub(crate) fn follow_rebuild(&mut self, host: &ReplicaHost, now: Time) {
+        if let Some(handover) = Handover::begin(host, &mut self.handed_over, now) {
+            self.handover = Some(handover);
+        }
+        self.handover.take_if(|it| !it.is_current(&host.groups));
+    }
+
+    /// Returns true if a group has been replaced, but may still have to deliver its last events.
+    pub(crate) fn is_handing_over(&self, group: GroupId) -> bool {
+        self.handover.as_ref().is_some_and(|it| it.last_revisions.contains_key(&group))
+    }
+
+    /// Moves the watches that have received all events of an old shard to the new shards. At the
+    /// end of the grace period, also terminates the others.
+    fn hand_over(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
+        self.follow_rebuild(host, now);
+        let is_due = |it: &mut Handover| it.until <= now || it.is_ready(&host.groups);
+        let Some(handover) = self.handover.take_if(is_due) else { return };
+        let is_last_chance = handover.until <= now;
+        for (&group, &last) in &handover.last_revisions {
+            let is_complete =
+                |it: &WatchStart| mutant!(WatchMovesTooEarly, it.is_beyond(last), true);
+            let is_taken = |it: &WatchStart| is_last_chance || is_complete(it);
+            let mut taken = Vec::new();
+            if self.relays.get(group).is_some_and(|it| it.len() > 0) {
+                taken.extend(
+                    self.relays.touch(group).into_iter().flat_map(|it| it.take_if(is_taken)),
+                );
+            }
+            if host.groups.get(group).is_some_and(|it| !it.watches.is_empty()) {
+                let local = host
+                    .groups
+                    .get_mut(group)
+                    .into_iter()
+                    .flat_map(|it| it.watches.take_if(is_taken));
+                taken.extend(local.map(|(key, start)| (key, start, None)));
+            }
+            for (key, mut start, deadline) in taken {
+                let Some(entry) = self.all.remove(&key) else { continue };
+                let moved = if entry.is_pinned {
+                    Err(WatchEvent::Error(Unavailable::Rebuilding.into()))
+                } else if is_complete(&start) {
+                    start.skip_to(handover.first_revision);
+                    self.reopen(host, now, key, entry, start, deadline)
+                } else {
+                    Err(WatchEvent::NotRetained { oldest: handover.first_revision })
+                };
+                out.extend(moved.err().map(|event| Action::Watch { key, term: NO_TERM, event }));
+            }
+        }
+        self.handover = (!is_last_chance).then_some(handover);
+    }
+
+    /// Continues a watch on the shard that now holds its keys. `deadline` is set if the client is
+    /// still waiting for the watch to open. On failure, returns the event that ends the watch.
+    fn reopen(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        key: WatchKey,
+        entry: WatchEntry,
+        start: WatchStart,
+        deadline: Option<Time>,
+    ) -> Result<(), WatchEvent> {
+        let group = shard_of_keys(&host.groups, entry.keyspace, &start.filter().keys())
+            .map_err(WatchEvent::Error)?;
+        let is_local = deadline.is_none()
+            && relayed_service(&host.groups, group, entry.keyspace).is_none()
+            && host.groups.get(group).is_some_and(|it| host.groups.is_filled(it));
+        let is_relayed = if is_local
+            && let Some(Replica { watches, state, log, .. }) = host.wake(now, group)
+            && let Some(state) = state.service()
+        {
+            watches
+                .open(key, start, state)
+                .map_err(|it| WatchEvent::NotRetained { oldest: it.oldest })?;
+            log.dirty = true;
+            self.watched.insert(group);
+            false
+        } else {
+            self.relays.open(group, key, start, deadline);
+            true
+        };
+        self.all.insert(key, WatchEntry { group, is_relayed, ..entry });
+        base::sometimes!(WatchSurvivedRebuild);
+        Ok(())
     }
 
     /// Terminates the watches on deleted groups. If the keyspace was rebuilt, the error makes
@@ -390,6 +493,7 @@ impl WatchTable {
         now: Time,
         out: &mut Vec<Action>,
     ) {
+        self.hand_over(host, now, out);
         let mut unauthorized = self.find_unauthorized(host, authorizer, now);
         let is_fenced = |it: &&Replica| is_unknown_fence(host.groups.users(), it.state.fence());
         for replica in host.groups.touched().take_while(|_| !self.all.is_empty()).filter(is_fenced)
@@ -484,13 +588,13 @@ impl WatchTable {
 
 /// Returns the shard's service if a new watch has to be relayed, because the shard has no local
 /// replica or the replica is still catching up.
-fn relayed_service(groups: &Groups, group: GroupId, open: &WatchOpen) -> Option<ServiceKind> {
+fn relayed_service(groups: &Groups, group: GroupId, keyspace: KeyspaceId) -> Option<ServiceKind> {
     if group == GroupId::DEFAULT {
         let is_behind = groups.get(group).is_some_and(Replica::is_left_behind);
         return (!groups.holds(group) || is_behind).then(ServiceKind::default);
     }
     let is_here = groups.holds(group) && groups.get(group).is_some_and(Replica::is_caught_up);
-    groups.keyspace(open.keyspace).filter(|_| !is_here).map(|it| it.service)
+    groups.keyspace(keyspace).filter(|_| !is_here).map(|it| it.service)
 }
 
 /// Returns whether the local replica can expect more entries, and how long a poll may wait for

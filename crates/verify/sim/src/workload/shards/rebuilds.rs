@@ -102,7 +102,8 @@ impl Workload for RebuildOperator {
 
     /// Waits for the running rebuild to finish, because it keeps changing the metadata until then.
     fn drain(&mut self, driver: &mut Driver) {
-        let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX;
+        // An online copy rests between its pages, so it can take twice as long as other work.
+        let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX * 2;
         let has_ended = |it: &Self, world: &World| {
             !it.pending.has(OPERATOR)
                 && world

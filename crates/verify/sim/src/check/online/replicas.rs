@@ -56,7 +56,9 @@ impl ReplicaCountChecker {
         let before = core::mem::replace(&mut shard.holders, holders.clone());
         let mut lost = before.iter().filter(|node| !holders.contains(node));
         let automatic = self.lowest_automatic.get(&group).copied().unwrap_or(usize::MAX);
-        let fewer = holders.len() < before.len().min(shard.least).min(automatic);
+        // A report can cover several changes, such as a move and the removal of a dead member.
+        let dead = lost.clone().filter(|node| self.given_up.contains(node)).count();
+        let fewer = holders.len() + dead < before.len().min(shard.least).min(automatic);
         let alive = lost.find(|node| !self.given_up.contains(node)).filter(|_| fewer)?;
         let what = format!(
             "shard {group} shrank from [{}] to [{}], although {alive} was never declared dead",

@@ -14,14 +14,19 @@ image:
 protocol: raft
 
 # Whether pods with empty volumes may create a new cluster.
-#   auto    Only when the release is first installed, and only if no volumes remain from an earlier one.
-#   always  Also if volumes exist. Use this once if you created empty volumes yourself, and then go back to auto.
-#   never   The pods only join an existing cluster.
+#   auto   Only when the release is first installed, and only if no volumes remain from an earlier one.
+#   never  The pods only join an existing cluster.
 bootstrap: auto
 
-# An upgrade that restarts the members is rejected while one of them is down, because it could cost the cluster its
-# quorum. Set this for a single upgrade if that upgrade is the repair.
-restartWhileDegraded: false
+# Overrides a safety check. Helm keeps values from one upgrade to the next, so each override takes the number of the one
+# revision that it applies to. That is 1 for an installation, and the check's error message gives it for an upgrade.
+force:
+  # Creates an empty cluster even though volumes exist, for example because you created them yourself.
+  bootstrap: 0
+  # Restarts the members while one of them is down, which could cost the cluster its quorum.
+  restart: 0
+  # Generates a new CA and certificate for existing data, if their Secret was lost.
+  newCA: 0
 
 # The APIs that the Service exposes. With `auth` enabled, all of them reject anonymous clients.
 apis:

@@ -50,7 +50,8 @@ def lifecycle(cluster: Kubernetes) -> None:
             release.upgrade("replicas=5")
         with verified("scaling down and restarting are rejected while a member is down", 5), _frozen(release, f"{NAME}-1"):
             release.kubectl("wait", "--for=condition=Ready=false", f"pod/{NAME}-1")
-            rejects(lambda: release.upgrade("podAnnotations.a=b"), f"these pods are not ready: {NAME}-1.")
+            stale = "force.restart=1"
+            rejects(lambda: release.upgrade("podAnnotations.a=b", stale), f"these pods are not ready: {NAME}-1.")
             rejects(lambda: release.upgrade("replicas=3"), "pre-upgrade hooks failed")
             check(f"{NAME}-1 is down" in release.kubectl("logs", f"job/{NAME}-scale-down"), "the reason is missing")
         with verified("scale from 5 to 3", 3):
@@ -87,9 +88,9 @@ def lifecycle(cluster: Kubernetes) -> None:
             saved = list(writer.acknowledged)
             backup = _back_up(release)
 
-    with step("pods that have all lost their volumes do not create another cluster, even after an upgrade"):
+    with step("pods that have all lost their volumes do not create another cluster, even with a stale override"):
         release.delete_volumes(0, 1, 2)
-        release.upgrade("podAnnotations.attempt=second")
+        release.upgrade("podAnnotations.attempt=second", "force.bootstrap=1")
         _check_waiting(release)
     with step(f"a restore returns all {len(saved)} writes that were acknowledged before the backup"):
         release.uninstall()
@@ -166,17 +167,39 @@ def options(cluster: Kubernetes) -> None:
     """Tests the other sources of credentials, and the smallest clusters."""
     release = Release(cluster, "open", scheme="http")
     with step("an upgrade repairs a first installation that had the wrong image"):
-        release.install("replicas=1", "tls.enabled=false", "auth.enabled=false", "image.tag=typo", "protocol=zab")
-        wait_for("the volume to be claimed", release.pods)
-        rejects(lambda: release.upgrade("replicas=3"), "before the cluster has formed")
-        release.upgrade("image.tag=")
-        release.wait_until_healthy(1)
+        release.install("tls.enabled=false", "auth.enabled=false", "image.tag=typo", "protocol=zab")
+        wait_for("the volumes to be claimed", lambda: len(release.pods()) == 3)
+        rejects(lambda: release.upgrade("replicas=5"), "before the cluster has formed")
+        check("delete pod --selector" in release.upgrade("image.tag="), "the notes do not say to delete the pods")
+        release.kubectl("delete", "pod", f"--selector=app.kubernetes.io/instance={NAME},app.kubernetes.io/component=member")
+        release.wait_until_healthy(3)
     with Writer([release.url], fetch) as writer:
-        for size in (3, 1, 2):
+        with step("a cluster that was stopped by hand cannot be shrunk, and an upgrade recreates its StatefulSet"):
+            release.kubectl("scale", f"statefulset/{NAME}", "--replicas=0")
+            wait_for("the pods to stop", lambda: not release.pods(), seconds=120)
+            hooks = release.helm("upgrade", NAME, str(CHART), "--reuse-values", "--set=replicas=1", "--dry-run=server")
+            check("pre-rollback,pre-upgrade" in hooks, "the upgrade would not remove the members")
+            release.kubectl("delete", f"statefulset/{NAME}")
+            release.upgrade()
+            release.wait_until_healthy(3)
+        for size in (1, 2):
             with step(f"without TLS or a password, a Zab cluster scales to {size}"):
                 release.upgrade(f"replicas={size}")
                 release.wait_until_healthy(size)
                 writer.verify(release.pod_urls())
+    release.uninstall()
+
+    release = Release(cluster, "forced")
+    with step("an override creates a cluster of one member, and another replaces its lost CA"):
+        release.install("replicas=1", "bootstrap=never")
+        _check_no_signal(release)
+        release.upgrade("force.bootstrap=2")
+        release.wait_until_healthy(1)
+        release.uninstall()
+        release.kubectl("delete", "secret", f"{NAME}-tls")
+        rejects(lambda: release.install("replicas=1"), "force.newCA=1")
+        release.install("replicas=1", "force.newCA=1")
+        release.wait_until_healthy(1)
     release.uninstall()
 
     release = Release(cluster, "own")

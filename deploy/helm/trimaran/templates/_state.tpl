@@ -38,8 +38,9 @@ Whether this revision may create a new, empty cluster. Besides the first install
 corrects it while it is still pending, for example by fixing the image name.
 */}}
 {{- define "trimaran.bootstraps" -}}
-{{- if or (eq .Values.bootstrap "never") (include "trimaran.restores" .) (include "trimaran.isServing" .) }}
-{{- else if eq .Values.bootstrap "always" }}true
+{{- if or (include "trimaran.restores" .) (include "trimaran.isServing" .) }}
+{{- else if eq (int .Values.force.bootstrap) .Release.Revision }}true
+{{- else if eq .Values.bootstrap "never" }}
 {{- else if .Release.IsUpgrade }}{{ include "trimaran.isBootstrapPending" . }}
 {{- else if not (include "trimaran.hasVolumes" .) }}true
 {{- end }}
@@ -47,12 +48,21 @@ corrects it while it is still pending, for example by fixing the image name.
 
 {{/*
 Whether an upgrade may skip the removal of members. That needs a quorum, but it must remain possible to repair a cluster
-without one by changing its values, as long as `replicas` does not go down.
+without one by changing its values, as long as `replicas` does not go down. The size comes from the ConfigMap, because
+the StatefulSet may have been deleted or scaled by hand.
 */}}
 {{- define "trimaran.skipsRemoval" -}}
-{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "trimaran.name" .) }}
+{{- $record := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-cluster" (include "trimaran.name" .)) }}
 {{- if include "trimaran.bootstraps" . }}true
-{{- else if and $set (ge (int .Values.replicas) (int $set.spec.replicas)) (not (include "trimaran.isServing" .)) }}true
+{{- else if and $record (not (include "trimaran.isServing" .)) }}
+{{- if ge (int .Values.replicas) (len (splitList "," $record.data.TRIMARAN_JOIN)) }}true{{ end }}
+{{- end }}
+{{- end }}
+
+{{/* Whether this revision changes the pods of an existing StatefulSet. */}}
+{{- define "trimaran.restarts" -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "trimaran.name" .) }}
+{{- if ne (dig "metadata" "annotations" "checksum/pod" "" .) (include "trimaran.memberPod" $ | sha256sum) }}true{{ end }}
 {{- end }}
 {{- end }}
 

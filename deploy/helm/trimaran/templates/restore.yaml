@@ -13,6 +13,8 @@ metadata:
     helm.sh/hook-weight: "-1"
     # The default policy would delete an existing volume with this name.
     helm.sh/hook-delete-policy: hook-failed
+    # Argo CD treats every sync as an installation, and would delete this volume when the second restore fails.
+    argocd.argoproj.io/hook: Skip
 spec:
   {{- include "trimaran.claimSpec" . | nindent 2 }}
 ---
@@ -27,6 +29,7 @@ metadata:
     # A failed pod would keep the volume from being deleted for the next attempt. Helm prints its log instead.
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
     helm.sh/hook-output-log-policy: hook-failed
+    argocd.argoproj.io/hook: Skip
 spec:
   backoffLimit: 0
   template:

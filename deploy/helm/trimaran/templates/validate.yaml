@@ -47,7 +47,7 @@
 {{- if .Values.restore.file }}
 {{- fail "a restore needs `helm install`. Uninstall the release, delete its data volumes, and install it again" }}
 {{- else if not $hasVolumes }}
-{{- fail "this upgrade would add the cluster to an existing release. To create an empty cluster, upgrade once with bootstrap=always" }}
+{{- fail (printf "this upgrade would add the cluster to an existing release. To create an empty cluster, add --set force.bootstrap=%d" .Release.Revision) }}
 {{- end }}
 {{- end }}
 
@@ -75,9 +75,15 @@
 {{- end }}
 {{- end }}
 
-{{- $restarts := ne (dig "metadata" "annotations" "checksum/pod" "" $set) (include "trimaran.memberPod" . | sha256sum) }}
-{{- if and $restarts (include "trimaran.isServing" .) (not .Values.restartWhileDegraded) }}
+{{- $generatesCertificate := and .Values.tls.enabled (not .Values.tls.existingSecret) (not .Values.tls.issuerRef) }}
+{{- if and $hasData $generatesCertificate (ne (int .Values.force.newCA) .Release.Revision) }}
+{{- if not (lookup "v1" "Secret" .Release.Namespace (include "trimaran.tlsSecret" .)) }}
+{{- fail (printf "the data already exists, but the Secret %s-tls does not. Restore that Secret, or add --set force.newCA=%d to generate a CA that every client will have to be given" $name .Release.Revision) }}
+{{- end }}
+{{- end }}
+
+{{- if and (include "trimaran.restarts" .) (include "trimaran.isServing" .) (ne (int .Values.force.restart) .Release.Revision) }}
 {{- with include "trimaran.unreadyPods" . }}
-{{- fail (printf "restarting the members could cost the cluster its quorum, because these pods are not ready:%s. Repair them first, or upgrade once with restartWhileDegraded=true" .) }}
+{{- fail (printf "restarting the members could cost the cluster its quorum, because these pods are not ready:%s. Repair them first, or add --set force.restart=%d if this upgrade is the repair" . $.Release.Revision) }}
 {{- end }}
 {{- end }}

@@ -75,7 +75,7 @@ def check_golden_files(lab: Lab) -> None:
     for release in ("0.1", "0.2"):
         with step(f"the encrypted backup of release {release} is restored"):
             data, backup = lab.directory / f"restored-{release}", GOLDEN / release / "program/backup"
-            run(QEMU, lab.trimaran, "snapshot", "restore", backup, f"--data-dir={data}", key(release))
+            run(QEMU, lab.trimaran, "recover", "cluster", backup, f"--data-dir={data}", key(release))
             check_golden_data(lab, data, key(release))
 
 

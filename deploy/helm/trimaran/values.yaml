@@ -20,6 +20,7 @@ bootstrap: auto
 
 # Overrides a safety check. Helm keeps values from one upgrade to the next, so each override takes the number of the one
 # revision that it applies to. That is 1 for an installation, and the check's error message gives it for an upgrade.
+# Pass these with --set, and never keep them in a values file, since revisions start at 1 again after an uninstall.
 force:
   # Creates an empty cluster even though volumes exist, for example because you created them yourself.
   bootstrap: 0

@@ -239,6 +239,7 @@ def templates(cluster: Kubernetes) -> None:
         cluster.helm("lint", "--strict", CHART)
         rejects(lambda: render("replica=5"), "replica")
         rejects(lambda: render("protocol=gossip"), "protocol")
+        rejects(lambda: render("force.bootstrap=2"), "names a future revision")
         rejects(lambda: render("apis.etcd=false"), "enable at least one")
         rejects(lambda: render("tls.existingSecret=a", "tls.issuerRef.name=b"), "only one of")
     with step("the chart renders a Certificate, a ServiceMonitor and the alerts"):

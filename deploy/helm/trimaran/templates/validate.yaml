@@ -20,6 +20,11 @@
 {{- if ne (empty .Values.restore.file) (empty .Values.restore.existingClaim) }}
 {{- fail "set both restore.existingClaim and restore.file, or neither" }}
 {{- end }}
+{{- range $check, $revision := .Values.force }}
+{{- if gt (int $revision) $.Release.Revision }}
+{{- fail (printf "force.%s names a future revision; this one is %d" $check $.Release.Revision) }}
+{{- end }}
+{{- end }}
 
 {{- $record := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-cluster" $name) }}
 {{- $hasVolumes := include "trimaran.hasVolumes" . }}

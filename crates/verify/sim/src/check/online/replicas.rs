@@ -145,6 +145,12 @@ mod tests {
     }
 
     #[test]
+    fn a_dead_member_accounts_for_only_one_lost_replica() {
+        assert!(allowed(&[&[1, 2, 4], &[2, 5]]), "node 1 was replaced, and node 4 was dead");
+        assert!(!allowed(&[&[1, 2, 4], &[2]]), "node 1 was not replaced");
+    }
+
+    #[test]
     fn shard_first_observed_during_a_move_may_complete_it() {
         let mut copies = ReplicaCountChecker::default();
         let voters = |ids: &[u64]| Voters::majority(ids.iter().copied().map(NodeId));

@@ -102,8 +102,6 @@ impl Workload for RebuildOperator {
 
     /// Waits for the running rebuild to finish, because it keeps changing the metadata until then.
     fn drain(&mut self, driver: &mut Driver) {
-        // An online copy rests between its pages, so it can take twice as long as other work.
-        let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX * 2;
         let has_ended = |it: &Self, world: &World| {
             !it.pending.has(OPERATOR)
                 && world
@@ -111,16 +109,30 @@ impl Workload for RebuildOperator {
                     .metadata()
                     .is_some_and(|it| !it.rebuilds().newest().is_some_and(Rebuild::is_running))
         };
-        if !driver.run_until(self, end, has_ended) {
-            let hosts = &driver.world.hosts;
-            let stage = hosts.metadata().and_then(|it| it.rebuilds().newest()).map(|it| it.stage);
-            let what = format!(
-                "a rebuild did not finish after the faults ended (the keyspace {}){}",
-                describe::optional(stage),
-                hosts.shards()
-            );
-            driver.world.violations.push(Violation::new("rebuild", what));
+        // A copy can take arbitrarily long on a slow cluster, so only a lack of progress is a bug.
+        // Catch-up rounds do not count as progress, since their number must be bounded.
+        let copied = |world: &World| {
+            let rebuild = world.hosts.metadata()?.rebuilds().newest()?;
+            Some((rebuild.id, rebuild.progress.items))
+        };
+        loop {
+            let before = copied(&driver.world);
+            let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX;
+            if driver.run_until(self, end, has_ended) {
+                return;
+            }
+            if copied(&driver.world) <= before {
+                break;
+            }
         }
+        let hosts = &driver.world.hosts;
+        let stage = hosts.metadata().and_then(|it| it.rebuilds().newest()).map(|it| it.stage);
+        let what = format!(
+            "a rebuild did not finish after the faults ended (the keyspace {}){}",
+            describe::optional(stage),
+            hosts.shards()
+        );
+        driver.world.violations.push(Violation::new("rebuild", what));
     }
 
     fn verify(&mut self, driver: &mut Driver) {

@@ -63,7 +63,7 @@ use model::{BadRequest, RequestError, Unavailable};
 const PAGE_BYTES_MAX: u64 = 256 << 10;
 /// The maximum page size for the bulk copy of an online rebuild. It is smaller because the
 /// keyspace's own writes have to wait for each page.
-const ONLINE_PAGE_BYTES_MAX: u64 = 64 << 10;
+const ONLINE_PAGE_BYTES_MAX: u64 = 32 << 10;
 /// The number of election timeouts without a successful call after which the rebuild is cancelled,
 /// so that writes can resume.
 const STALLED_TIMEOUTS: u32 = 60;
@@ -125,6 +125,8 @@ pub(super) struct Coordinator {
     copy: CopyCursor,
     /// When the calls for the current page of the bulk copy were made.
     page_began_at: Time,
+    /// The position in `old` of the shard that [`Coordinator::check_tracking`] queries next.
+    next_checked: usize,
     rounds: CatchUpRounds,
     /// For an online rebuild, when this coordinator began to pause writes or found them paused.
     paused_at: Option<Time>,
@@ -153,6 +155,7 @@ impl Coordinator {
             reports: BTreeMap::new(),
             copy: CopyCursor::new(rebuild.progress.clone()),
             page_began_at: now,
+            next_checked: 0,
             rounds: CatchUpRounds::new(rebuild.online.as_ref().map_or(0, |it| it.round)),
             paused_at: is_paused_online(rebuild).then_some(now),
             advanced_at: now,
@@ -423,12 +426,13 @@ impl Coordinator {
         !self.unsent.is_empty()
     }
 
-    /// Asks the shard that is being copied whether it still tracks its changes. If it has given up,
-    /// there is no point in finishing the bulk copy.
+    /// Asks the next old shard in turn whether it still tracks its changes. If any of them has given
+    /// up, there is no point in finishing the bulk copy.
     fn check_tracking(&mut self) {
         if self.rebuild.online.is_some()
-            && let Some((shard, _)) = self.copy.next_read(&self.old)
+            && let Some(shard) = self.old.get(self.next_checked)
         {
+            self.next_checked = (self.next_checked + 1) % self.old.len();
             let scope = ExportScope::Changed(TransferCursor::default());
             self.unsent.push(export(shard.group, None, scope, 0));
         }

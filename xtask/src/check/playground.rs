@@ -10,10 +10,12 @@ const TARGET: &str = "wasm32-unknown-unknown";
 
 /// Writes the page and its module into the book.
 pub(crate) fn build() -> Result {
-    // A simulation needs more than the default stack of 1 MiB.
+    // A simulation needs more than the default stack of 1 MiB. By default, the linker also pads every
+    // address to five bytes.
     let line = format!(
         "cargo rustc --locked --package playground-wasm --features mutants --crate-type cdylib \
-         --profile wasm --target {TARGET} -- -C link-arg=-zstack-size=8388608"
+         --profile wasm --target {TARGET} -- -C link-arg=-zstack-size=8388608 \
+         -C link-arg=--compress-relocations"
     );
     let mut cargo = shell::command(&line);
     if !Path::new(shell::output(&format!("rustc --print target-libdir --target {TARGET}"))?.trim())

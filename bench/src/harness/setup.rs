@@ -144,6 +144,9 @@ pub(crate) struct LoadFlags {
     /// Number of keys
     #[arg(long)]
     keys: Option<u64>,
+    /// Number of watches that the clients also hold, on keys that are never written
+    #[arg(long)]
+    idle_watches: Option<u64>,
 }
 
 impl LoadFlags {
@@ -155,6 +158,7 @@ impl LoadFlags {
             ("conns", self.conns),
             ("val-size", self.val_size),
             ("keys", self.keys),
+            ("idle-watches", self.idle_watches),
         ];
         let given = flags.iter().filter_map(|&(name, value)| Some(format!(" --{name} {}", value?)));
         given.fold(defaults.to_string(), |all, flag| all + &flag)

@@ -66,6 +66,9 @@ pub(crate) struct Plan {
     /// Number of watchers for `watch` and `listen`. Watchers on the same connection share a stream
     #[arg(long, default_value_t = 100)]
     pub(crate) watchers: usize,
+    /// Number of watches on keys that are never written, spread over the same connections
+    #[arg(long, default_value_t = 0)]
+    pub(crate) idle_watches: usize,
     /// Random seed for key selection
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
@@ -121,6 +124,10 @@ impl Plan {
 
     pub(crate) fn conns(&self) -> usize {
         self.conns.unwrap_or(self.clients.min(16))
+    }
+
+    pub(crate) fn idle_watches_per_connection(&self) -> usize {
+        self.idle_watches.div_ceil(self.conns())
     }
 
     pub(crate) fn has_watchers(&self) -> bool {

@@ -102,6 +102,7 @@ impl Phase<'_> {
         for (index, endpoint) in self.targets.iter().cycle().take(self.plan.conns()).enumerate() {
             let (workload, pace) = work(index as u64).ok_or(NO_TEMPLATE)?;
             let worker = Worker {
+                idle_watches: self.plan.idle_watches_per_connection(),
                 endpoint: endpoint.clone(),
                 keyspace: self.plan.keyspace.clone(),
                 workload,

@@ -3,9 +3,10 @@
 //! Clients that share a connection pipeline their requests. Only the ZooKeeper protocol supports
 //! this.
 
-use super::call::{Call, next_serial};
+use super::call::{Call, Transport, next_serial};
 use super::connection::{Connection, join};
 use super::window::{Window, set_up};
+use super::{http, zookeeper};
 use crate::load::plan::{Plan, share};
 use crate::load::request::workload::KEY_STRIDE;
 use crate::load::run::block_on;
@@ -15,15 +16,22 @@ use std::cell::Cell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 use xtask::Result;
+
+/// The first of the key numbers that no workload writes.
+const FIRST_UNWRITTEN: u64 = 70_000_000;
+/// How long to wait before assuming that a blocking query was accepted.
+const REJECTION_WAIT: Duration = Duration::from_millis(500);
 
 /// Sends `call` for pseudo-random keys for the duration of the plan.
 pub(crate) fn measure(plan: &Plan, call: &Call) -> Result<Report> {
     block_on(async {
-        let connections =
+        let mut connections =
             set_up(Connection::open_many(&plan.endpoints, plan.conns(), call)).await?;
+        let _queries = set_up(open_idle_watches(plan, call, &mut connections)).await?;
         let window = Rc::new(Window::new(plan));
         let mut tasks = JoinSet::new();
         for (index, mut connection) in connections.into_iter().enumerate() {
@@ -44,6 +52,43 @@ pub(crate) fn measure(plan: &Plan, call: &Call) -> Result<Report> {
         }
         window.measure(plan, join(tasks)).await
     })
+}
+
+/// Opens the plan's idle watches. ZooKeeper sessions hold them on their own connections. Consul needs a
+/// connection for each blocking query, so those are returned.
+async fn open_idle_watches(
+    plan: &Plan,
+    call: &Call,
+    connections: &mut [Connection],
+) -> Result<Vec<Connection>> {
+    match call.transport {
+        Transport::Session(..) => {
+            let mut keys = FIRST_UNWRITTEN..;
+            for connection in connections {
+                for key in keys.by_ref().take(plan.idle_watches_per_connection()) {
+                    connection.call(&zookeeper::add_watch(key), key).await?;
+                }
+            }
+            Ok(Vec::new())
+        }
+        Transport::Tcp => {
+            // This index is never reached, so the queries block whether or not their keys exist.
+            let query = http::blocking_get(1 << 60);
+            let mut queries =
+                Connection::open_many(&plan.endpoints, plan.idle_watches, &query).await?;
+            for (key, connection) in (FIRST_UNWRITTEN..).zip(&mut queries) {
+                connection.send(&query, key).await?;
+            }
+            // A server that has reached its limit rejects the last query.
+            if let Some(last) = queries.last_mut()
+                && timeout(REJECTION_WAIT, last.receive(&query)).await.is_ok()
+            {
+                return Err("an idle blocking query was answered".into());
+            }
+            Ok(queries)
+        }
+        Transport::Udp => Ok(Vec::new()),
+    }
 }
 
 /// The number of successful and failed requests in a [`flood`].
@@ -85,8 +130,9 @@ pub(crate) fn measure_swaps(
     swap: fn(usize, u64) -> Call,
 ) -> Result<Report> {
     block_on(async {
-        let connections =
+        let mut connections =
             set_up(Connection::open_many(&plan.endpoints, plan.conns(), read)).await?;
+        let _queries = set_up(open_idle_watches(plan, read, &mut connections)).await?;
         let window = Rc::new(Window::new(plan));
         let mut tasks = JoinSet::new();
         for (key, mut connection) in (0..).zip(connections) {

@@ -17,9 +17,13 @@ mod settings;
 mod tests;
 
 use crate::load::error::CallError;
+use crate::load::stats::recorder::Kind;
 use bytes::Bytes;
 use calls::CallInfo;
 use input::Input;
+use prost::Message;
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use request::{AUTHORITY_MAX, Method};
 use session::Session;
 use std::pin::Pin;
@@ -64,6 +68,43 @@ impl Connection {
             return Poll::Pending;
         }
         Poll::Ready(Ok(()))
+    }
+
+    /// Opens `count` watches on keys that are never written, and waits until the server has confirmed
+    /// them. They stay open as long as the connection, which must not have any calls in flight.
+    pub(crate) async fn with_idle_watches(mut self, count: usize) -> Result<Self, CallError> {
+        if count == 0 {
+            return Ok(self);
+        }
+        let port = self.socket.local_addr().map_err(|_| CallError::Connect)?.port();
+        let mut body = Vec::new();
+        for number in 0..count {
+            let key = format!("idle/{port}/{number}").into();
+            let create =
+                RequestUnion::CreateRequest(WatchCreateRequest { key, ..Default::default() });
+            let request = WatchRequest { request_union: Some(create) }.encode_to_vec();
+            body.push(0);
+            body.extend((request.len() as u32).to_be_bytes());
+            body.extend(request);
+        }
+        self.begin(
+            Method::Watch,
+            body.into(),
+            CallInfo { kind: Kind::Get, key: 0, due: Instant::now() },
+        );
+        let confirm = std::future::poll_fn(|cx| {
+            self.receive(cx, |_, _, _| {})?;
+            self.send(cx)?;
+            let response = self.session.partial_response().ok_or(CallError::BadResponse)?;
+            if created_watches(response)? < count {
+                return Poll::Pending;
+            }
+            // This forgets the call without resetting its stream.
+            self.session.abandon(drop);
+            Poll::Ready(Ok(()))
+        });
+        tokio::time::timeout(DIAL_TIMEOUT, confirm).await.unwrap_or(Err(CallError::Connect))?;
+        Ok(self)
     }
 
     /// Returns the number of calls in flight.
@@ -136,6 +177,21 @@ impl Connection {
             }
         }
     }
+}
+
+/// Counts the complete messages of a watch stream. Fails unless each one confirms a new watch.
+fn created_watches(mut stream: &[u8]) -> Result<usize, CallError> {
+    let mut count = 0;
+    while let Some(([_, length @ ..], rest)) = stream.split_first_chunk::<5>()
+        && let Some((message, rest)) = rest.split_at_checked(u32::from_be_bytes(*length) as usize)
+    {
+        if !WatchResponse::decode(message).is_ok_and(|it| it.created && !it.canceled) {
+            return Err(CallError::BadResponse);
+        }
+        count += 1;
+        stream = rest;
+    }
+    Ok(count)
 }
 
 /// Makes a single call on a new connection.

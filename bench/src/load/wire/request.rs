@@ -14,6 +14,7 @@ pub(crate) enum Method {
     Grant,
     /// A streaming RPC, which behaves like a unary call if only one request is sent.
     KeepAlive,
+    Watch,
     Lock,
     Unlock,
 }
@@ -31,6 +32,7 @@ impl Method {
             Self::Compact => "/etcdserverpb.KV/Compact",
             Self::Grant => "/etcdserverpb.Lease/LeaseGrant",
             Self::KeepAlive => "/etcdserverpb.Lease/LeaseKeepAlive",
+            Self::Watch => "/etcdserverpb.Watch/Watch",
             Self::Lock => "/v3lockpb.Lock/Lock",
             Self::Unlock => "/v3lockpb.Lock/Unlock",
         }

@@ -88,6 +88,13 @@ impl Session {
         self.outbox.send(stream, call);
     }
 
+    /// Returns the part of the oldest call's response that has been received so far.
+    pub(crate) fn partial_response(&mut self) -> Option<&[u8]> {
+        let stream = self.calls.streams().next()?;
+        let Found::Open(call) = self.calls.find(stream) else { return None };
+        Some(&call.body)
+    }
+
     pub(crate) fn resume(&mut self) {
         self.outbox.resume(&mut self.calls);
     }

@@ -60,12 +60,15 @@ pub(crate) struct Channel(mpsc::UnboundedSender<(Method, Bytes, Responder)>);
 
 impl Channel {
     pub(crate) async fn dial(endpoint: &str, keyspace: Option<&str>) -> Result<Self, CallError> {
-        let connection = Connection::dial(endpoint, keyspace).await?;
+        Ok(Self::over(Connection::dial(endpoint, keyspace).await?))
+    }
+
+    pub(crate) fn over(connection: Connection) -> Self {
         let (sender, queue) = mpsc::unbounded_channel();
         let mut driver = Driver { connection, queue, waiting: BTreeMap::new(), next_id: 0 };
         // If the driver fails, it drops the responders, which fails their calls.
         spawn_local(poll_fn(move |cx| driver.poll(cx)));
-        Ok(Self(sender))
+        Self(sender)
     }
 
     pub(crate) async fn call<R: Request>(&self, request: &R) -> Result<R::Response, CallError> {

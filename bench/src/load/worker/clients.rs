@@ -4,6 +4,7 @@ use super::channel::Channel;
 use crate::load::plan::Plan;
 use crate::load::request::workload::{all_keys, distinct, put_all, value};
 use crate::load::stats::timing::{Stopwatch, Timing};
+use crate::load::wire::Connection;
 use bytes::Bytes;
 use client::wire::RangeRequest;
 use futures_util::future::try_join_all;
@@ -43,7 +44,12 @@ pub(crate) struct Clients {
 impl Clients {
     pub(crate) async fn connect(plan: Plan) -> Result<Self> {
         let endpoints = plan.endpoints.iter().cycle().take(plan.conns());
-        let dials = endpoints.map(|endpoint| Channel::dial(endpoint, plan.keyspace.as_deref()));
+        let dials = endpoints.map(async |endpoint| -> Result<Channel> {
+            let connection = Connection::dial(endpoint, plan.keyspace.as_deref()).await?;
+            Ok(Channel::over(
+                connection.with_idle_watches(plan.idle_watches_per_connection()).await?,
+            ))
+        });
         let channels = try_join_all(dials).await?;
         Ok(Self { plan, channels })
     }

@@ -14,6 +14,7 @@ use crate::load::request::workload::{Workload, method};
 use crate::load::stats::recorder::Recorder;
 use crate::load::wire::Connection;
 use crate::load::wire::calls::CallInfo;
+use futures_util::TryFutureExt;
 use pace::{Next, Pace};
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -28,6 +29,7 @@ const REDIAL_DELAY: Duration = Duration::from_millis(20);
 pub(crate) struct Worker {
     pub(crate) endpoint: String,
     pub(crate) keyspace: Option<String>,
+    pub(crate) idle_watches: usize,
     pub(crate) workload: Workload,
     pub(crate) pace: Pace,
     /// The maximum number of calls in flight.
@@ -53,7 +55,8 @@ impl Worker {
 
     async fn work(&mut self) {
         loop {
-            match Connection::dial(&self.endpoint, self.keyspace.as_deref()).await {
+            let dial = Connection::dial(&self.endpoint, self.keyspace.as_deref());
+            match dial.and_then(|it| it.with_idle_watches(self.idle_watches)).await {
                 Ok(connection) => {
                     self.connection = Some(connection);
                     if std::future::poll_fn(|cx| self.poll(cx)).await == Exit::Over {

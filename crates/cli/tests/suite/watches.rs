@@ -108,3 +108,84 @@ fn member_without_the_shard_relays_watches_and_ranges_across_a_failover() {
         assert!(end.contains("keyspace"), "{end}");
     });
 }
+
+/// Returns how often the low-priority threads of a process have been scheduled. It finds them by
+/// name as well, since they cannot be any nicer than a test that already runs at nice 19.
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
+fn low_priority_context_switches(pid: i32) -> u64 {
+    use crate::harness::process_status;
+    use rustix::process::{Pid, getpriority_process};
+    let nice = |thread| getpriority_process(Pid::from_raw(thread)).ok();
+    let mut switches = 0;
+    for thread in std::fs::read_dir(format!("/proc/{pid}/task")).expect("the node runs") {
+        let name = thread.expect("a thread").file_name();
+        let thread = name.to_string_lossy().parse().expect("a thread ID");
+        let name = std::fs::read_to_string(format!("/proc/{thread}/comm")).unwrap_or_default();
+        if nice(thread) > nice(pid) || name == "low-priority\n" {
+            for field in ["voluntary_ctxt_switches", "nonvoluntary_ctxt_switches"] {
+                switches += process_status(thread, field).unwrap_or(0);
+            }
+        }
+    }
+    assert!(switches > 0, "found no low-priority thread");
+    switches
+}
+
+/// Regression test: a connection moved to a low-priority thread when it opened a watch. All of its
+/// calls were then slower, and its lease renewals could starve on a busy machine.
+#[test]
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
+fn calls_on_a_connection_with_a_watch_do_not_depend_on_low_priority_threads() {
+    use client::wire::{LeaseGrantRequest, LeaseKeepAliveRequest};
+    const ROUNDS: u64 = 200;
+    let cluster = Cluster::up("watch-priority", 1);
+    let node = cluster.leader();
+    let pid = node.pid.expect("node is running");
+    Runtime::new().expect("a runtime").block_on(async {
+        let client = connect(&node.endpoint).plain();
+        let create = WatchCreateRequest { key: "k".into(), prev_kv: true, ..Default::default() };
+        put(&client, "k").await;
+        let mut watch = client.send_watch(create);
+        assert!(watch.next().await.expect("create watch").created);
+        let id = client.send(LeaseGrantRequest { ttl: 600, id: 0 }).await.expect("grant").id;
+
+        let before = low_priority_context_switches(pid);
+        for _ in 0..ROUNDS {
+            let revision = put(&client, "k").await;
+            assert_eq!(events(&mut watch, 1).await, [revision]);
+            client.send(RangeRequest { key: "k".into(), ..Default::default() }).await.expect("get");
+            client.send(LeaseKeepAliveRequest { id }).await.expect("renew the lease");
+        }
+        let switches = low_priority_context_switches(pid) - before;
+        assert!(switches < ROUNDS / 10, "{switches} context switches");
+    });
+}
+
+/// A deletion of many keys is a single batch of any size, so it must not be encoded by a thread that
+/// also handles heartbeats. The small events around it must still arrive in order.
+#[test]
+fn a_large_event_is_encoded_on_a_converter_thread_and_stays_in_order() {
+    let cluster = Cluster::up("watch-large", 1);
+    let node = cluster.leader();
+    Runtime::new().expect("a runtime").block_on(async {
+        let client = connect(&node.endpoint).plain();
+        let start_revision = put(&client, "k").await + 1;
+        let create = WatchCreateRequest {
+            key: "k".into(),
+            prev_kv: true,
+            start_revision,
+            ..Default::default()
+        };
+        let mut watch = client.send_watch(create);
+        assert!(watch.next().await.expect("create watch").created);
+        let mut written = vec![put(&client, "k").await];
+        let large =
+            PutRequest { key: "k".into(), value: vec![0; 300_000].into(), ..Default::default() };
+        written.push(client.send(large).await.expect("put").header.expect("a header").revision);
+        written.extend([put(&client, "k").await, put(&client, "k").await]);
+        assert_eq!(events(&mut watch, written.len()).await, written);
+    });
+    let metrics = crate::harness::http::page(&node.endpoint, "/metrics");
+    let conversions = metrics.lines().find_map(|it| it.strip_prefix("trimaran_conversions_total "));
+    assert!(conversions.is_some_and(|it| it != "0"), "{conversions:?}");
+}

@@ -205,6 +205,13 @@ impl Protocol {
         dispatch!(self, it => it.non_voting_peers())
     }
 
+    /// Returns the number of the latest round in which this leader is confirming its leadership for
+    /// reads, or `None` if no round is in flight.
+    #[must_use]
+    pub fn read_round(&self) -> Option<u64> {
+        dispatch!(self, it => it.leading().and_then(|it| it.rounds.any().then(|| it.rounds.newest())))
+    }
+
     /// Returns true if this replica is campaigning under its own ballot and can still win, given
     /// the nodes for which `reaches` returns true.
     #[must_use]

@@ -30,8 +30,8 @@ const PING_TIMEOUT: Duration = Duration::from_secs(3);
 /// not being read cannot block the others.
 const CONNECTION_WINDOW_BYTES: u32 = 1 << 30;
 
-/// The kind of calls that a connection carries. They use separate connections, because a server
-/// gives lower priority to connections with watches.
+/// The kind of calls that a connection carries. They use separate connections, so that short calls
+/// never queue behind a burst of watch events.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Traffic {
     /// Calls whose responses are read immediately, plus the occasional backup.

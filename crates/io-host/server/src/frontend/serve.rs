@@ -69,8 +69,8 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Settings for serving clients.
 #[derive(Debug)]
 pub(crate) struct ServeOptions {
-    /// The runtime that serves connections with watches.
-    pub(crate) watch_runtime: Handle,
+    /// The runtime that converts large messages.
+    pub(crate) low_priority: Handle,
     pub(crate) keepalive: Keepalive,
     /// Restricts which hosts and origins may use the HTTP listeners.
     pub(crate) guard: Arc<Guard>,
@@ -119,6 +119,8 @@ pub(crate) async fn serve(
         }
     }
     let budgets = Arc::new(Budgets::new(counted, dispatcher.settings.request_limits.bytes));
+    // The pacer is not one of the `tasks`, because watches need it until their connections close.
+    task::spawn(Arc::clone(&dispatcher.watch_pacer).run());
     let mut tasks = JoinSet::new();
     let consul = consul::start(
         &mut tasks,
@@ -127,9 +129,9 @@ pub(crate) async fn serve(
         options.agent,
         &dispatcher,
         &slots,
-        &options.watch_runtime,
+        &options.low_priority,
     );
-    let converters = || Converters::new(&options.watch_runtime, counted);
+    let converters = || Converters::new(&options.low_priority, counted);
     let grpc_converters = Arc::new(converters());
     let context_of = |endpoint: &Endpoint| {
         let http = HttpRoutes {
@@ -144,7 +146,6 @@ pub(crate) async fn serve(
             hot_meters: hot_meters.clone(),
             serves_grpc: endpoint.serves_grpc || endpoint.is_for_probes(),
             budgets: Arc::clone(&budgets),
-            watch_runtime: options.watch_runtime.clone(),
             converters: Arc::clone(&grpc_converters),
             keepalive: options.keepalive,
             trusted_proxies: Arc::clone(&options.trusted_proxies),
@@ -312,12 +313,7 @@ async fn http2(stream: ClientSocket, from: SocketAddr, client: HttpClient, share
         Ok(Ok(stream)) => {
             let connection =
                 Connection::new(shared.clone(), client, stream, calls, traffic, probes_only);
-            if let Some(watching) = connection.serve(shared.dispatcher.closing()).await {
-                let closing = shared.dispatcher.closing();
-                // A connection moves to the watch runtime when it opens its first watch. It keeps
-                // its slot until it closes.
-                shared.watch_runtime.spawn(watching.serve(closing).map(drop).boxed());
-            }
+            connection.serve(shared.dispatcher.closing()).await;
         }
         Ok(Err(why)) => debug!(%from, %why, "HTTP/2 handshake failed"),
         Err(_) => debug!(%from, "timed out waiting for the client's HTTP/2 settings"),

@@ -3,7 +3,13 @@
 
 use api::etcd::watch::encoded_events::EncodedEvents;
 use etcd::{Change, Changes};
+use model::contract::Change as _;
 use std::sync::{Arc, OnceLock};
+
+/// A batch is large if it exceeds this many bytes, counting [`CHANGE_BYTES`] for each change in
+/// addition to its pairs.
+const LARGE_BYTES: u64 = 256 << 10;
+const CHANGE_BYTES: u64 = 256;
 
 /// A batch of changes and its lazily computed encoding.
 #[derive(Debug)]
@@ -12,6 +18,8 @@ pub(crate) struct EventBatch {
     encoded: OnceLock<Arc<EncodedEvents>>,
     /// The memory used by `batches`, excluding data that is shared with the history.
     pub(crate) own_bytes: usize,
+    /// Whether encoding or freeing the batch would take too long for a socket thread.
+    pub(crate) is_large: bool,
 }
 
 impl EventBatch {
@@ -24,7 +32,12 @@ impl EventBatch {
         };
         let changes = own.flat_map(|it| it.changes.iter());
         let own_bytes = size_of_val(&*batches) + changes.map(change_bytes).sum::<usize>();
-        Self { batches, encoded: OnceLock::new(), own_bytes }
+        let mut bytes = 0;
+        let is_large = batches.iter().flat_map(|it| it.changes.iter()).any(|change| {
+            bytes += CHANGE_BYTES + change.bytes();
+            bytes > LARGE_BYTES
+        });
+        Self { batches, encoded: OnceLock::new(), own_bytes, is_large }
     }
 
     pub(crate) fn changes(&self) -> Arc<[Changes]> {

@@ -45,7 +45,6 @@ pub(crate) enum LoopControl {
 pub(crate) enum Execution {
     /// The turn may run on the calling thread, which has nothing more urgent to do.
     Inline,
-    /// The turn must run on the lane thread, because the calling thread holds a lock, has a lower
-    /// priority, or is busy.
+    /// The turn must run on the lane thread, because the calling thread holds a lock or is busy.
     Deferred,
 }

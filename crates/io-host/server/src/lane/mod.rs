@@ -9,4 +9,5 @@ pub(crate) mod leaders;
 pub(crate) mod node_view;
 pub(crate) mod responses;
 pub(crate) mod starter;
+pub(crate) mod watch_pacer;
 pub(crate) mod watch_queue;

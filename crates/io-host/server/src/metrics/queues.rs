@@ -71,6 +71,8 @@ live_metrics! {
         pub(crate) conversions_pending: Gauge = "trimaran_conversions_pending",
         /// Number of open watch streams.
         pub(crate) streams: Gauge = "etcd_debugging_mvcc_watch_stream_total",
+        /// Number of watch streams that have events and are waiting for their turn to send them.
+        pub(crate) streams_waiting: Gauge = "trimaran_watch_streams_waiting",
         /// Number of open client connections.
         pub(crate) connections: Gauge = "trimaran_client_connections",
         /// Maximum number of client connections.

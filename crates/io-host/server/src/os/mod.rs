@@ -2,8 +2,8 @@
 //! folder.
 
 pub(crate) mod clock;
+pub(crate) mod low_priority;
 mod platform;
 pub(crate) mod process;
 pub(crate) mod socket;
 pub(crate) mod threads;
-pub(crate) mod watch_runtime;

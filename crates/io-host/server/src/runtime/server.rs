@@ -19,10 +19,10 @@ use crate::lane::starter::Starter;
 use crate::metrics::Metrics;
 use crate::metrics::notes::DIVERGED;
 use crate::os::clock;
+use crate::os::low_priority::low_priority_runtime;
 use crate::os::socket;
 use crate::os::threads;
 use crate::os::threads::{FatalErrorSender, Handle};
-use crate::os::watch_runtime::watch_runtime;
 use crate::peer::admission::keep_rehearsing;
 use crate::peer::question::Responder;
 use crate::peer::tunnel::Tunnels;
@@ -93,7 +93,7 @@ pub struct Server {
     threads: Vec<Handle>,
     services: Option<JoinHandle<()>>,
     runtime: Option<Runtime>,
-    watch_runtime: Option<Runtime>,
+    low_priority: Option<Runtime>,
 }
 
 /// State shared by the lane thread and the sockets.
@@ -171,9 +171,9 @@ impl Server {
             .map_err(ServerError::Threads)?;
         let Shared { inbox, peers, node_view, authenticator, metrics } = shared;
 
-        let watch_runtime = watch_runtime().map_err(ServerError::Threads)?;
-        let watch_runtime = server.watch_runtime.insert(watch_runtime).handle().clone();
-        let logins = Logins::new(config.password_cost, watch_runtime.clone());
+        let low_priority = low_priority_runtime().map_err(ServerError::Threads)?;
+        let low_priority = server.low_priority.insert(low_priority).handle().clone();
+        let logins = Logins::new(config.password_cost, low_priority.clone());
         let gate = Gate::new(config, authenticator, logins, &metrics)?;
         let mut dispatcher =
             Dispatcher::new(config, inbox, node_view, metrics, gate, server.closing.subscribe())
@@ -182,7 +182,7 @@ impl Server {
         dispatcher.peer_tls = transport.peer.clone().into();
         let options = ServeOptions {
             guard: Arc::new(config.completed_guard()),
-            watch_runtime,
+            low_priority,
             keepalive: config.keepalive,
             root_password,
             trusted_proxies: config.trusted_proxies.as_slice().into(),
@@ -284,7 +284,7 @@ impl Server {
             threads,
             services: None,
             runtime: None,
-            watch_runtime: None,
+            low_priority: None,
         })
     }
 
@@ -422,8 +422,8 @@ impl Drop for Server {
             // The thread's sentinel has already reported any panic.
             let _ = handle.join();
         }
-        // Connections with watches still use the timers and sockets of the other runtime.
-        for runtime in self.watch_runtime.take().into_iter().chain(self.runtime.take()) {
+        // The low-priority runtime goes first, since its tasks report to those of the other one.
+        for runtime in self.low_priority.take().into_iter().chain(self.runtime.take()) {
             // Use a separate thread, because `drop` may run inside an async task.
             let close = move || runtime.shutdown_timeout(CLOSE_TIMEOUT);
             let _ = thread::spawn(close).join();

@@ -6,9 +6,9 @@
 use crate::lane::inbox::Inbox;
 use crate::lane::item::InboxItem;
 use crate::metrics::Metrics;
+use crate::os::low_priority::{low_priority_threads, lower_thread_priority};
 use crate::os::threads;
 use crate::os::threads::{FatalErrorSender, Handle};
-use crate::os::watch_runtime::{low_priority_threads, lower_priority};
 use base::limits::READ_SNAPSHOTS_MAX;
 use data_dir::RealDisk;
 use journal::disk::{Disk, DiskOp};
@@ -53,7 +53,7 @@ pub(crate) fn start_readers(
         let next = move || waiting.lock().recv();
         threads::spawn(name, fatal_errors.clone(), move || {
             if kind == Readers::Queries {
-                lower_priority();
+                lower_thread_priority();
             }
             while let Ok(mut job) = next() {
                 while let Some(op) = job.next_op() {

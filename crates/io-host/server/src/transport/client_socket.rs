@@ -5,7 +5,6 @@ use super::http2::pings::{GOAWAY_FRAME, Pings};
 use super::slots::ConnectionSlot;
 use super::traffic::Traffic;
 use crate::metrics::Metrics;
-use crate::os::watch_runtime;
 use ingress::authority::{AuthorityRewriter, Seen};
 use ingress::sniff::SniffedPrefix;
 use std::io::{self, IoSlice};
@@ -87,7 +86,6 @@ impl ClientSocket {
                 metrics.counted.sent.inc_by(*bytes as u64);
             }
             self.pings.sent(*bytes);
-            watch_runtime::yield_if_low_priority();
         }
     }
 }

@@ -70,7 +70,8 @@ impl Replica {
         self.checkpoints.follow_voters(self.log.members());
         let activity = self.update_activity(turn);
         if activity != Activity::Quiescent {
-            self.step(turn, Input::Tick);
+            self.log.tick(turn);
+            self.advance(turn);
         }
         if self.log.check_queue_stuck(turn) {
             self.transfer_leadership(turn, None);

@@ -15,6 +15,7 @@ use crate::lane::item::InboxItem;
 use crate::lane::leaders::Leaders;
 use crate::lane::node_view::NodeView;
 use crate::lane::responses::{LaneResponse, Responder, ResponseQueue, ResponseSlot};
+use crate::lane::watch_pacer::WatchPacer;
 use crate::lane::watch_queue::WatchQueue;
 use crate::metrics::Metrics;
 use crate::os::clock;
@@ -61,6 +62,7 @@ pub(crate) struct Dispatcher {
     key_lists: Arc<Semaphore>,
     pub(crate) gate: Arc<Gate>,
     pub(crate) leaders: Leaders,
+    pub(crate) watch_pacer: Arc<WatchPacer>,
     pub(crate) settings: Arc<CallSettings>,
     pub(crate) exposure: Arc<exposure::OwnExposure>,
     pub(crate) peer_tls: Arc<PeerTls>,
@@ -112,6 +114,7 @@ impl Dispatcher {
             key_lists: Arc::new(Semaphore::new(KEY_LISTS_MAX)),
             gate: Arc::new(gate),
             leaders: Leaders::new(&node_view, config.election),
+            watch_pacer: Arc::new(WatchPacer::new(metrics.counted.streams_waiting.clone())),
             settings: Arc::new(CallSettings::new(config)),
             exposure: Arc::default(),
             keys: None,
@@ -304,8 +307,8 @@ impl Dispatcher {
 
     /// Submits the requests in `batch`. Returns the IDs of those that did not fit in the lane's
     /// inbox.
-    pub(crate) fn submit(&self, execution: Execution, batch: &mut Batch) -> Vec<RequestId> {
-        self.inbox.push_requests(execution, &mut batch.0);
+    pub(crate) fn submit(&self, batch: &mut Batch) -> Vec<RequestId> {
+        self.inbox.push_requests(Execution::Inline, &mut batch.0);
         let id = |item| if let InboxItem::Request { id, .. } = item { Some(id) } else { None };
         batch.0.drain(..).filter_map(id).collect()
     }

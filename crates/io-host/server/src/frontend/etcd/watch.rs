@@ -5,10 +5,12 @@ use super::watch_output::WatchOutput;
 use crate::auth::audit::PendingAudit;
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
+use crate::frontend::converters::Converters;
 use crate::frontend::grpc::body::MessageStream;
 use crate::frontend::grpc::frame::decoded;
 use crate::frontend::grpc::lists;
 use crate::frontend::grpc::trailers;
+use crate::lane::watch_pacer::PacedWaker;
 use crate::lane::watch_queue::{WatchPayload, WatchQueue, WatchUpdate};
 use crate::os::clock;
 use crate::transport::budget::pool::{Charge, Pool};
@@ -18,8 +20,10 @@ use api::etcd::watch::{StreamOut, WatchEvent, WatchStream, end_of_stream, watch_
 use base::WatchKey;
 use bytes::Bytes;
 use futures_util::Stream;
+use futures_util::future::BoxFuture;
 use ingress::gateway::ResponseBody;
-use node::event::{self, Events, Filter};
+use model::UnknownOutcome;
+use node::event::{self, Events, Filter, RequestError};
 use proto::etcdserverpb::WatchRequest;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use std::collections::{BTreeMap, VecDeque};
@@ -44,8 +48,9 @@ const RESPONSES_WAITING: usize = 16;
 const PROGRESS_PAUSE: Duration = Duration::from_millis(10);
 
 /// Builds the response to a Watch call. Its body lives as long as the stream.
-pub(crate) fn serve(
+pub(in crate::frontend) fn serve(
     dispatcher: &Dispatcher,
+    converters: Arc<Converters>,
     call: Call,
     pool: &Arc<Pool>,
     requests: MessageStream,
@@ -55,12 +60,16 @@ pub(crate) fn serve(
     trailers::response(WatchBody {
         dispatcher: dispatcher.clone(),
         call,
+        converters,
+        conversion: None,
         opening: BTreeMap::new(),
+        released: VecDeque::new(),
         stream: WatchStream::new(),
         requests: Some(requests),
         charge: pool.nothing(),
         events,
         updates,
+        paced_waker: dispatcher.watch_pacer.waker(),
         ticks: ticks(dispatcher.settings.notice_interval),
         responses: VecDeque::new(),
         outgoing: WatchOutput::default(),
@@ -76,6 +85,11 @@ struct WatchBody {
     call: Call,
     /// The watches whose create response has not been sent yet, oldest first.
     opening: BTreeMap<WatchKey, Opening>,
+    /// The updates that were held back for a watch that has now been created.
+    released: VecDeque<WatchUpdate>,
+    converters: Arc<Converters>,
+    /// A large batch that is being encoded. All later updates wait for it.
+    conversion: Option<BoxFuture<'static, Option<ConvertedUpdate>>>,
     stream: WatchStream,
     /// The request stream, or `None` once the client has closed its side. The client can still
     /// receive events.
@@ -84,6 +98,7 @@ struct WatchBody {
     charge: Charge,
     events: Arc<WatchQueue>,
     updates: mpsc::UnboundedReceiver<WatchUpdate>,
+    paced_waker: PacedWaker,
     ticks: Interval,
     /// Responses that do not fit in `outgoing` yet.
     responses: VecDeque<Response>,
@@ -101,6 +116,13 @@ struct Opening {
     /// Updates held back until all earlier watches have been created. The watch's credit bounds
     /// their number.
     held: Vec<WatchUpdate>,
+}
+
+/// An update in the form of the etcd API. An error ends the stream.
+struct ConvertedUpdate {
+    key: WatchKey,
+    term: u64,
+    event: Result<WatchEvent, Status>,
 }
 
 impl Stream for WatchBody {
@@ -194,13 +216,26 @@ impl WatchBody {
             if !self.outgoing.has_capacity() {
                 return;
             }
+            if let Some(conversion) = &mut self.conversion {
+                let Poll::Ready(converted) = conversion.as_mut().poll(context) else { return };
+                self.conversion = None;
+                match converted {
+                    Some(converted) => self.on_converted(converted),
+                    None => self.outgoing.end(RequestError::from(UnknownOutcome::Stopped).into()),
+                }
+                continue;
+            }
+            if let Some(update) = self.released.pop_front() {
+                self.on_update(update);
+                continue;
+            }
             if let Some(oldest) = self.opening.first_entry().filter(|it| !it.get().held.is_empty())
             {
                 let opening = oldest.remove();
                 self.on_opened(opening);
                 continue;
             }
-            match self.updates.poll_recv(context) {
+            match self.updates.poll_recv(&mut self.paced_waker.context(context)) {
                 Poll::Ready(Some(update)) => match self.opening.get_mut(&update.key) {
                     Some(opening) => opening.held.push(update),
                     None => self.on_update(update),
@@ -220,23 +255,27 @@ impl WatchBody {
         if let Some(mut record) = record {
             record.end(rejected.as_ref().map_or(Ok(()), Err));
         }
-        held.into_iter().for_each(|update| self.on_update(update));
+        self.released.extend(held);
     }
 
-    fn on_update(&mut self, WatchUpdate { key, term, payload, .. }: WatchUpdate) {
-        let event = match payload {
-            WatchPayload::Changes(revision, event_batch) => {
-                self.taken.push(key);
-                WatchEvent::Changes { revision, encoded: event_batch.encoded() }
-            }
-            WatchPayload::Overflow => {
-                return self.outgoing.end(Status::WATCH_OVERFLOW);
-            }
-            WatchPayload::Event(event) => match to_api(event) {
-                Ok(event) => event,
-                Err(why) => return self.outgoing.end(why),
-            },
+    fn on_update(&mut self, update: WatchUpdate) {
+        if matches!(&update.payload, WatchPayload::Changes(_, batch) if batch.is_large) {
+            let converters = Arc::clone(&self.converters);
+            self.conversion =
+                Some(Box::pin(async move { converters.run(|| convert(update)).await }));
+        } else {
+            self.on_converted(convert(update));
+        }
+    }
+
+    fn on_converted(&mut self, ConvertedUpdate { key, term, event }: ConvertedUpdate) {
+        let event = match event {
+            Ok(event) => event,
+            Err(why) => return self.outgoing.end(why),
         };
+        if matches!(event, WatchEvent::Changes { .. }) {
+            self.taken.push(key);
+        }
         let header = self.call.header(self.dispatcher.header_in(term));
         self.responses.extend(self.stream.on_event(key, event, header));
     }
@@ -274,6 +313,17 @@ fn ended(why: Status) -> Status {
         _ => return why,
     };
     Status { text: format!("rpc error: code = {code} desc = {}", why.text).into(), ..why }
+}
+
+fn convert(WatchUpdate { key, term, payload, .. }: WatchUpdate) -> ConvertedUpdate {
+    let event = match payload {
+        WatchPayload::Changes(revision, batch) => {
+            Ok(WatchEvent::Changes { revision, encoded: batch.encoded() })
+        }
+        WatchPayload::Overflow => Err(Status::WATCH_OVERFLOW),
+        WatchPayload::Event(event) => to_api(event),
+    };
+    ConvertedUpdate { key, term, event }
 }
 
 /// Converts a watch event from the lane into an etcd API event.

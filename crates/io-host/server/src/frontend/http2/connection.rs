@@ -11,7 +11,6 @@ use crate::bounds::CALL_BYTES;
 use crate::frontend::converters::Converters;
 use crate::frontend::etcd::kv::leases;
 use crate::frontend::etcd::lease::check_not_elsewhere;
-use crate::frontend::etcd::watch;
 use crate::frontend::grpc::consistency::ConsistencyMetadata;
 use crate::frontend::grpc::content;
 use crate::frontend::grpc::deadline;
@@ -19,7 +18,6 @@ use crate::frontend::grpc::frame::MessageRules;
 use crate::frontend::grpc::leader;
 use crate::frontend::grpc::trailers;
 use crate::frontend::http::{HttpClient, HttpRoutes};
-use crate::lane::event_loop::Execution;
 use crate::lane::item::IdMap;
 use crate::lane::responses::{LaneResponse, ResponseQueue};
 use crate::metrics::calls::{CallMeter, CountedCall};
@@ -48,7 +46,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::runtime::Handle;
 use tokio::task::unconstrained;
 use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
 use tracing::debug;
@@ -76,8 +73,6 @@ pub(crate) struct ServiceContext {
     pub(in crate::frontend) hot_meters: [Arc<CallMeter>; Method::ALL.len()],
     pub(crate) serves_grpc: bool,
     pub(crate) budgets: Arc<Budgets>,
-    /// The runtime that serves connections with watches.
-    pub(crate) watch_runtime: Handle,
     pub(in crate::frontend) converters: Arc<Converters>,
     pub(crate) keepalive: Keepalive,
     pub(crate) trusted_proxies: Arc<[String]>,
@@ -121,24 +116,6 @@ pub(crate) struct Connection {
     arrived: Vec<(RequestId, LaneResponse)>,
     sweep: Pin<Box<Sleep>>,
     swept: bool,
-    watches: WatchPresence,
-}
-
-/// Tracks whether a connection has opened a watch.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum WatchPresence {
-    /// No watch has been opened yet.
-    None,
-    /// The first watch has arrived: the connection must move to the watch runtime.
-    Arrived,
-    /// The connection runs on the watch runtime.
-    Served,
-}
-
-/// The reason why serving on the current runtime ended.
-enum ServeOutcome {
-    Over,
-    Moves,
 }
 
 impl Connection {
@@ -172,62 +149,50 @@ impl Connection {
             arrived: Vec::new(),
             sweep: Box::pin(sleep_until(Instant::now())),
             swept: true,
-            watches: WatchPresence::None,
         }
     }
 
     /// Serves the connection until it closes. Once `closing` completes, it stops after the active
-    /// calls have finished. Returns the connection when its first watch arrives, so that it can
-    /// move to the watch runtime.
-    pub(crate) async fn serve(mut self, closing: impl Future<Output = ()>) -> Option<Self> {
+    /// calls have finished.
+    pub(crate) async fn serve(mut self, closing: impl Future<Output = ()>) {
         let revoked = self.client.origin.revoked();
         let traffic = Arc::clone(&self.traffic);
         let unidentified = async {
             sleep(UNAUTHENTICATED_TIMEOUT).await;
             !traffic.is_identified()
         };
-        let ending = tokio::select! {
+        tokio::select! {
             biased;
-            ending = poll_fn(|context| self.poll(context)) => ending,
-            () = revoked => ServeOutcome::Over,
+            () = poll_fn(|context| self.poll(context)) => {}
+            () = revoked => {}
             () = closing => {
                 self.http2.graceful_shutdown();
-                poll_fn(|context| self.poll(context)).await
+                poll_fn(|context| self.poll(context)).await;
             }
             true = unidentified => {
                 self.http2.graceful_shutdown();
-                let drained = timeout(UNAUTHENTICATED_TIMEOUT, poll_fn(|context| self.poll(context)));
-                drained.await.unwrap_or(ServeOutcome::Over)
-            }
-        };
-        match ending {
-            ServeOutcome::Over => None,
-            ServeOutcome::Moves => {
-                self.watches = WatchPresence::Served;
-                Some(self)
+                // The connection is closed whether or not its calls finish in time.
+                let _ = timeout(UNAUTHENTICATED_TIMEOUT, poll_fn(|context| self.poll(context))).await;
             }
         }
     }
 
-    /// Performs all work that is ready. Sending after the HTTP/2 library was polled wakes this task
-    /// again, so output is never left unsent.
-    fn poll(&mut self, context: &mut Context<'_>) -> Poll<ServeOutcome> {
+    /// Performs all work that is ready, and completes when the connection has closed. Sending after
+    /// the HTTP/2 library was polled wakes this task again, so output is never left unsent.
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
         self.take_responses(context);
         // Cork the socket, so that the second poll sends all ready responses in one write.
         self.traffic.cork();
         let is_open = self.poll_library(context);
         let needs_flush = self.traffic.uncork();
         if !is_open || needs_flush && !self.poll_library(context) {
-            return Poll::Ready(ServeOutcome::Over);
+            return Poll::Ready(());
         }
         self.calls.store(self.http2.has_streams(), Ordering::Relaxed);
         if self.traffic.maybe_resume() {
             context.waker().wake_by_ref();
         }
         self.queue();
-        if self.watches == WatchPresence::Arrived {
-            return Poll::Ready(ServeOutcome::Moves);
-        }
         while let Poll::Ready(Some(done)) = Pin::new(&mut self.slow).poll_next(context) {
             match done {
                 Slow::Read(unary, read) => self.on_read(unary, read),
@@ -244,9 +209,9 @@ impl Connection {
         self.poll_sweep(context);
         if self.watchdog.poll_stalled(context, &self.traffic, &self.shares).is_ready() {
             debug!(from = %self.client.origin.from, "closed connection because the client is not reading its responses");
-            return Poll::Ready(ServeOutcome::Over);
+            return Poll::Ready(());
         }
-        self.keepalives.poll_timed_out(context).map(|()| ServeOutcome::Over)
+        self.keepalives.poll_timed_out(context)
     }
 
     /// Polls the HTTP/2 library for I/O and starts any new calls. Returns false if the connection
@@ -407,7 +372,7 @@ impl Connection {
 
     fn relay_for(&self, share: Arc<Share>, respond: SendResponse<Bytes>) -> Relay {
         let dispatcher = Arc::clone(&self.shared.dispatcher);
-        Relay { dispatcher, share, respond }
+        Relay { dispatcher, converters: Arc::clone(&self.shared.converters), share, respond }
     }
 
     fn relay(
@@ -418,9 +383,6 @@ impl Connection {
         request: Request<RecvStream>,
         respond: SendResponse<Bytes>,
     ) {
-        if self.watches == WatchPresence::None && request.uri().path() == watch::PATH {
-            self.watches = WatchPresence::Arrived;
-        }
         self.queue();
         let relay = self.relay_for(share, respond);
         self.slow.push(Box::pin(unconstrained(async move {
@@ -519,10 +481,7 @@ impl Connection {
         if self.requests.is_empty() {
             return;
         }
-        // Do not run the lane inline on the watch runtime, whose threads have a lower priority.
-        let is_watching = self.watches == WatchPresence::Served;
-        let execution = if is_watching { Execution::Deferred } else { Execution::Inline };
-        for rejected in self.shared.dispatcher.submit(execution, &mut self.requests) {
+        for rejected in self.shared.dispatcher.submit(&mut self.requests) {
             if let Some(unary) = self.waiting.remove(&rejected) {
                 unary.reject(&Status::TOO_MANY_REQUESTS);
             }

@@ -9,6 +9,7 @@ use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::probe::Probe;
 use crate::bounds::{CALL_BYTES, STREAM_BYTES, TRANSFER_TIMEOUT};
+use crate::frontend::converters::Converters;
 use crate::frontend::etcd::kv;
 use crate::frontend::etcd::{keep_alive, watch};
 use crate::frontend::grpc::body::MessageStream;
@@ -69,6 +70,7 @@ type Responding<'a> = Pin<&'a mut (dyn Future<Output = Response<ResponseBody>> +
 /// The state needed to serve one gRPC call or plain HTTP request.
 pub(super) struct Relay {
     pub(super) dispatcher: Arc<Dispatcher>,
+    pub(super) converters: Arc<Converters>,
     pub(super) share: Arc<Share>,
     pub(super) respond: SendResponse<Bytes>,
 }
@@ -176,11 +178,12 @@ impl Relay {
         if kind == "bidi_stream" {
             let messages = MessageStream::new(body, rules, input);
             let share = Arc::clone(&self.share);
+            let converters = Arc::clone(&self.converters);
             let requests = messages.clone();
             let response = pin!(async {
                 // Watch and keep-alive are the only calls that stream their requests.
                 match demands.watches {
-                    true => watch::serve(&dispatcher, call, &share.watches, requests),
+                    true => watch::serve(&dispatcher, converters, call, &share.watches, requests),
                     false => keep_alive::serve(dispatcher, call, share, requests),
                 }
             });

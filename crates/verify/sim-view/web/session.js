@@ -27,6 +27,8 @@ export const session = {
 
 let generation = 0;
 let linkTimer;
+/** The fragment of the URL that describes what is being shown. */
+let shownLink = "";
 
 /** Returns the time of a command such as `1500ms kill n1`. */
 export const commandTime = (command) => parseInt(command) * (/^\s*\d+ms/.test(command) ? 1e3 : 1e6);
@@ -40,7 +42,10 @@ export function takeoverTime() {
 
 function saveLink() {
   clearTimeout(linkTimer);
-  if (session.setup) history.replaceState(null, "", formatLink(session.setup, session.lab ? 0 : player.now));
+  // The URL changes before `hashchange` fires. Saving in between would undo the user's navigation.
+  if (!session.setup || location.hash !== shownLink) return;
+  history.replaceState(null, "", formatLink(session.setup, session.lab ? 0 : player.now));
+  shownLink = location.hash;
 }
 
 player.onRest = () => {
@@ -102,6 +107,7 @@ async function adopt(setup) {
 /** Shows what the URL describes. */
 export async function openLink() {
   generation += 1;
+  shownLink = location.hash;
   Object.assign(session, { setup: null, lab: null, linkError: null, isLoading: false });
   player.seek(0);
   try {

@@ -143,6 +143,7 @@ fn reads_are_confirmed_by_the_nearest_follower() {
     for offset in [1, 2] {
         let (mut cluster, leader) = cluster(3);
         cluster.links.as_mut().unwrap().distant = Some(((leader + offset) % 3, DELAY * 2));
+        assert_eq!(messages_per_request(&mut cluster, leader, read), 2);
         for _ in 0..3000 {
             let took = send(&mut cluster, leader, read());
             assert!(took < DELAY * 3, "{took:?}");

@@ -143,11 +143,19 @@ impl ReplicatedLog {
         base::invariant!(I74, !self.has_output, "the output of the previous step was not drained");
         let sender =
             if let Input::ProtocolMessage { from, .. } = &input { Some(*from) } else { None };
-        if let Some(from) = sender.filter(|_| self.protocol.read_round().is_some()) {
-            self.read_quorum.on_message(from);
-        }
+        let was_confirming = self.protocol.read_round().is_some();
         self.outbox.lsn = turn.wal.last_lsn();
         self.protocol.step(turn.group_time, input, &mut self.outbox);
+        if was_confirming && self.protocol.read_round().is_none() {
+            let voters = self.protocol.roster().newest().voters();
+            let responders =
+                voters.iter().copied().filter(|it| self.protocol.has_confirmed_reads(*it));
+            self.read_quorum.on_rounds_ended(
+                responders,
+                self.sender.group,
+                &mut turn.outgoing.deferred,
+            );
+        }
         self.has_output = true;
         self.dirty = true;
         if let (Some(from), Some(why)) = (sender, self.outbox.dropped.take()) {
@@ -165,9 +173,6 @@ impl ReplicatedLog {
     /// quorum does not need.
     pub(super) fn flush(&mut self, turn: &mut TurnContext<'_>) {
         let round_before = self.protocol.read_round();
-        if round_before.is_none() {
-            self.read_quorum.on_rounds_ended(self.sender.group, &mut turn.outgoing.deferred);
-        }
         self.step(turn, Input::Flush);
         if self.protocol.read_round() <= round_before {
             return;

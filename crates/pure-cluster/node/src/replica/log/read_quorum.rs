@@ -20,8 +20,7 @@ pub(super) struct ReadQuorum {
     /// The number of rounds that have started since the last tick.
     rounds: u32,
     backoff_ticks: u32,
-    /// The followers that were heard from while the latest round was in flight. They include a
-    /// quorum once that round has completed.
+    /// The followers whose responses completed the previous round.
     responders: Vec<NodeId>,
     /// The followers whose requests were deferred for the rounds in flight.
     deferred: Vec<NodeId>,
@@ -33,15 +32,15 @@ impl ReadQuorum {
         self.backoff_ticks = self.backoff_ticks.saturating_sub(1);
     }
 
-    /// Records a message that arrived while a round was in flight.
-    pub(super) fn on_message(&mut self, from: NodeId) {
-        if !self.responders.contains(&from) {
-            self.responders.push(from);
-        }
-    }
-
-    /// Drops the deferred requests, because no round is in flight anymore.
-    pub(super) fn on_rounds_ended(&mut self, group: GroupId, messages: &mut DeferredMessages) {
+    /// Records that `responders` have completed all rounds in flight, and drops the deferred requests.
+    pub(super) fn on_rounds_ended(
+        &mut self,
+        responders: impl Iterator<Item = NodeId>,
+        group: GroupId,
+        messages: &mut DeferredMessages,
+    ) {
+        self.responders.clear();
+        self.responders.extend(responders);
         for peer in self.deferred.drain(..) {
             if !messages.cancel(Deferral::Confirmation, group, peer) {
                 self.backoff_ticks = BACKOFF_TICKS;
@@ -65,7 +64,6 @@ impl ReadQuorum {
         if self.rounds > BUSY_PER_TICK && self.backoff_ticks == 0 {
             self.deferred.extend(followers.filter(|it| !self.responders.contains(it)));
         }
-        self.responders.clear();
         &self.deferred
     }
 }

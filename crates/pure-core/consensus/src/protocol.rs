@@ -205,19 +205,6 @@ impl Protocol {
         dispatch!(self, it => it.non_voting_peers())
     }
 
-    /// Returns the number of the latest round in which this leader is confirming its leadership for
-    /// reads, or `None` if no round is in flight.
-    #[must_use]
-    pub fn read_round(&self) -> Option<u64> {
-        dispatch!(self, it => it.leading().and_then(|it| it.rounds.any().then(|| it.rounds.newest())))
-    }
-
-    /// Returns true if this replica is the leader, and `peer` has confirmed its latest read round.
-    #[must_use]
-    pub fn has_confirmed_reads(&self, peer: NodeId) -> bool {
-        dispatch!(self, it => it.leading().is_some_and(|leader| leader.has_confirmed_reads(peer)))
-    }
-
     /// Returns true if this replica is campaigning under its own ballot and can still win, given
     /// the nodes for which `reaches` returns true.
     #[must_use]

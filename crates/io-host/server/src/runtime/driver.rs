@@ -107,9 +107,6 @@ impl EventLoop for Driver {
             self.lane.step(now, event, &mut self.out);
         }
         if self.lane.deadline().is_some_and(|deadline| deadline <= now) {
-            if self.metrics.counted.connections.get() > 0 {
-                self.lane.step(now, Event::ClientsConnected, &mut self.out);
-            }
             self.lane.step(now, Event::Timeout, &mut self.out);
             if !is_short {
                 // Reading this clock requires a system call, so do not read it on every turn.

@@ -67,9 +67,6 @@ pub enum Event {
     /// Starts a short turn, for a thread that must return to other work quickly. The lane postpones
     /// any work that could be expensive.
     ShortTurn,
-    /// Reports that clients are connected, even if they are idle. Their reads must not lag, so the
-    /// node then keeps asking for prompt commit notices. Delivered before each [`Event::Timeout`].
-    ClientsConnected,
     /// Resumes postponed work.
     ///
     /// If `Lane::has_postponed_work` returns true after a turn that was not short, the driver first

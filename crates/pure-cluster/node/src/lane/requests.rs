@@ -41,7 +41,6 @@ impl Lane {
             return self.host.requests.reject(id, diverged::REJECTION);
         }
         let Self { host, authorizer, router, subrequests, .. } = self;
-        host.net.on_client();
         if let Body::Write(command) = &mut request.body {
             command.upgrade(host.version);
         }

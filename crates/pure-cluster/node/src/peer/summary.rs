@@ -132,7 +132,6 @@ fn what(message: PeerMessage) -> What {
         PeerMessage::Heartbeat { .. }
         | PeerMessage::Stamp(_)
         | PeerMessage::Headroom(_)
-        | PeerMessage::Passive { .. }
         | PeerMessage::Progress(_)
         | PeerMessage::LeadersQuery { .. }
         | PeerMessage::LeadersResponse { .. }

@@ -453,8 +453,7 @@ impl Replica {
             self.advance(turn);
         }
         turn.connectivity.without_capacity(Class::Bulk, &mut self.log.outbox.full);
-        self.log.flush(turn);
-        self.advance(turn);
+        self.step(turn, Input::Flush);
         self.reads.serve_ready(turn, &mut self.log, &mut self.state);
         self.writes.sweep(turn, &self.log, &mut self.state.machine);
         self.log.dirty = false;

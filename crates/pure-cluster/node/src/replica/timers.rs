@@ -70,8 +70,7 @@ impl Replica {
         self.checkpoints.follow_voters(self.log.members());
         let activity = self.update_activity(turn);
         if activity != Activity::Quiescent {
-            self.log.tick(turn);
-            self.advance(turn);
+            self.step(turn, Input::Tick);
         }
         if self.log.check_queue_stuck(turn) {
             self.transfer_leadership(turn, None);

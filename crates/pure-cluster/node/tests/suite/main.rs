@@ -15,7 +15,6 @@ mod checkpoints;
 mod cluster;
 mod connections;
 mod consistency;
-mod deferred;
 mod deleted;
 mod duplicates;
 mod encryption;

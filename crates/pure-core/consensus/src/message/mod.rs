@@ -86,35 +86,6 @@ impl ProtocolMessage {
         }
     }
 
-    /// Returns true if the message only announces the commit index.
-    #[must_use]
-    pub const fn is_commit_notice(&self) -> bool {
-        matches!(
-            self,
-            Self::Raft(RaftMessage { content: raft::Content::Commit { .. }, .. })
-                | Self::Paxos(PaxosMessage { content: paxos::Content::Commit { .. }, .. })
-                | Self::Zab(ZabMessage { content: zab::Content::Commit { .. }, .. })
-        )
-    }
-
-    /// Returns true if the message replicates entries and also announces the commit index.
-    #[must_use]
-    pub fn carries_commit_with_entries(&self) -> bool {
-        !self.replicated_entries().is_empty()
-            && !matches!(self, Self::Zab(ZabMessage { content: zab::Content::Diff { .. }, .. }))
-    }
-
-    /// Returns true if the message is a heartbeat that asks a follower to confirm the leadership.
-    #[must_use]
-    pub const fn is_confirmation_request(&self) -> bool {
-        matches!(
-            self,
-            Self::Raft(RaftMessage { content: raft::Content::Heartbeat { .. }, .. })
-                | Self::Paxos(PaxosMessage { content: paxos::Content::Learn { .. }, .. })
-                | Self::Zab(ZabMessage { content: zab::Content::UpToDate { .. }, .. })
-        )
-    }
-
     /// Adjusts a message that comes from a different incarnation of a known member, such as a node
     /// that left and rejoined. Returns `None` if the message must be dropped.
     ///

@@ -199,11 +199,6 @@ impl<P: PeerState> Leader<P> {
         });
     }
 
-    /// Returns true if `peer` has confirmed the latest round.
-    pub(crate) fn has_confirmed_reads(&self, peer: NodeId) -> bool {
-        self.peers.get(&peer).is_some_and(|it| it.as_ref().acks().round >= self.rounds.newest())
-    }
-
     /// Starts a leadership transfer to `to`, or to the most up-to-date live follower if `to` is
     /// `None`. Returns false if there is no suitable transferee.
     pub(crate) fn transfer_leadership_to(

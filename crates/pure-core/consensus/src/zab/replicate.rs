@@ -214,12 +214,8 @@ impl Leader {
         let content = if self.established && peer.stage == SyncStage::Synced {
             let commit = core.log.commit();
             let round = self.rounds.newest();
-            // The node may drop a heartbeat that only serves a read round, so such a heartbeat does
-            // not replace the commit notice.
-            if !self.rounds.any() {
-                peer.progress.commit_sent =
-                    peer.progress.commit_sent.max(commit.min(peer.progress.next().prev()));
-            }
+            peer.progress.commit_sent =
+                peer.progress.commit_sent.max(commit.min(peer.progress.next().prev()));
             Content::UpToDate { commit, round }
         } else {
             Content::Ping

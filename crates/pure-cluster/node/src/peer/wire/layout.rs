@@ -65,7 +65,6 @@ variants!(PeerMessage {
     48 => ValueResponse { name, value: Rest },
     49 => Progress(progress),
     50 => Headroom(headroom: InFrame),
-    51 => Passive { is_passive: Flag },
 });
 
 variants!(NotProposed {

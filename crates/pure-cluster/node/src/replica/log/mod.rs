@@ -23,16 +23,13 @@ mod backlog;
 pub(crate) mod failover;
 pub(crate) mod leadership;
 pub(crate) mod pending_changes;
-mod read_quorum;
 pub(crate) mod state;
 pub(crate) mod unapplied;
 
 use crate::disk::stall::STALL_ELECTIONS;
 use crate::event::{Action, Note, Response, Served};
 use crate::peer::outgoing::Sender;
-use crate::peer::outgoing::deferred::Deferral;
 use crate::peer::wire::PeerMessage;
-use crate::replica::log::read_quorum::ReadQuorum;
 use crate::replica::log::state::{LogState, RetainedVote};
 use crate::replica::log::unapplied::Unapplied;
 use crate::replica::turn::TurnContext;
@@ -87,7 +84,6 @@ pub(crate) struct ReplicatedLog {
     queue_full: Option<(Time, Lsn)>,
     /// The last log index that each of the other members has reported.
     peer_ends: BTreeMap<NodeId, Index>,
-    read_quorum: ReadQuorum,
     /// True if the replica has work to do at the end of the turn.
     pub(crate) dirty: bool,
 }
@@ -134,7 +130,6 @@ impl ReplicatedLog {
             pending_bytes_max,
             queue_full: None,
             peer_ends: BTreeMap::new(),
-            read_quorum: ReadQuorum::default(),
             dirty: true,
         }
     }
@@ -143,54 +138,12 @@ impl ReplicatedLog {
         base::invariant!(I74, !self.has_output, "the output of the previous step was not drained");
         let sender =
             if let Input::ProtocolMessage { from, .. } = &input { Some(*from) } else { None };
-        let was_confirming = self.protocol.read_round().is_some();
         self.outbox.lsn = turn.wal.last_lsn();
         self.protocol.step(turn.group_time, input, &mut self.outbox);
-        if was_confirming && self.protocol.read_round().is_none() {
-            let voters = self.protocol.roster().newest().voters();
-            let responders =
-                voters.iter().copied().filter(|it| self.protocol.has_confirmed_reads(*it));
-            self.read_quorum.on_rounds_ended(
-                responders,
-                self.sender.group,
-                &mut turn.outgoing.deferred,
-            );
-        }
         self.has_output = true;
         self.dirty = true;
         if let (Some(from), Some(why)) = (sender, self.outbox.dropped.take()) {
             turn.out.push(Action::Note(Note::Dropped { from, why }));
-        }
-    }
-
-    /// Steps the protocol with a heartbeat tick.
-    pub(super) fn tick(&mut self, turn: &mut TurnContext<'_>) {
-        self.read_quorum.tick();
-        self.step(turn, Input::Tick);
-    }
-
-    /// Ends the protocol's turn. If that starts a read round, defers the confirmation requests that a
-    /// quorum does not need.
-    pub(super) fn flush(&mut self, turn: &mut TurnContext<'_>) {
-        let round_before = self.protocol.read_round();
-        self.step(turn, Input::Flush);
-        if self.protocol.read_round() <= round_before {
-            return;
-        }
-        let voters = self.protocol.roster().newest().voters();
-        let followers = voters.iter().copied().filter(|it| *it != self.me);
-        for peer in self.read_quorum.on_round(round_before.is_some(), followers) {
-            // Requests precede all other messages of a flush.
-            let parcels = &mut self.outbox.parcels;
-            if let Some(at) = parcels.iter().position(|it| it.to == *peer)
-                && let Some(Ok((_, message))) =
-                    parcels.get(at).map(|it| it.clone().release(turn.durable))
-                && message.is_confirmation_request()
-            {
-                base::sometimes!(ConfirmationDeferred);
-                parcels.remove(at);
-                turn.outgoing.deferred.hold(Deferral::Confirmation, self.sender, *peer, message);
-            }
         }
     }
 

@@ -18,8 +18,6 @@ type Name = (usize, usize, Class);
 pub(crate) struct Links {
     /// The one-way delay.
     pub(crate) delay: Duration,
-    /// A node whose outgoing frames take longer, and the additional delay.
-    pub(crate) distant: Option<(usize, Duration)>,
     /// The bandwidth in bytes per second.
     pub(crate) rate: u64,
     /// The (sender, receiver) pairs whose frames are silently dropped.
@@ -43,15 +41,7 @@ struct Line {
 
 impl Links {
     pub(crate) fn new(delay: Duration, rate: u64) -> Self {
-        Self {
-            delay,
-            distant: None,
-            rate,
-            dead: BTreeSet::new(),
-            replaced: 0,
-            dialled: 0,
-            lines: BTreeMap::new(),
-        }
+        Self { delay, rate, dead: BTreeSet::new(), replaced: 0, dialled: 0, lines: BTreeMap::new() }
     }
 
     /// Returns the number of bytes sent from one node to another in this class.
@@ -69,8 +59,7 @@ impl Links {
         line.busy = line.busy.max(now) + leaves;
         line.bytes += body.len();
         if !self.dead.contains(&(name.0, name.1)) {
-            let extra = self.distant.filter(|it| it.0 == name.0).map_or(Duration::ZERO, |it| it.1);
-            line.frames.push_back((line.busy + self.delay + extra, frame));
+            line.frames.push_back((line.busy + self.delay, frame));
         }
         let fills = !line.full && line.busy > now + most;
         line.full |= fills;

@@ -48,16 +48,14 @@ corrects it while it is still pending, for example by fixing the image name.
 
 {{/*
 Whether an upgrade may skip the removal of members. That needs a quorum, but it must remain possible to repair a cluster
-without one by changing its values, as long as `replicas` does not go down. The size comes from the ConfigMap if there
-is one, because the StatefulSet may have been deleted or scaled by hand.
+without one by changing its values, as long as `replicas` does not go down. The size comes from the ConfigMap, because
+the StatefulSet may have been deleted or scaled by hand.
 */}}
 {{- define "trimaran.skipsRemoval" -}}
 {{- $record := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-cluster" (include "trimaran.name" .)) }}
-{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "trimaran.name" .) }}
-{{- $size := dig "spec" "replicas" 0 $set }}
-{{- if $record }}{{ $size = len (splitList "," $record.data.TRIMARAN_JOIN) }}{{ end }}
 {{- if include "trimaran.bootstraps" . }}true
-{{- else if and $size (ge (int .Values.replicas) (int $size)) (not (include "trimaran.isServing" .)) }}true
+{{- else if and $record (not (include "trimaran.isServing" .)) }}
+{{- if ge (int .Values.replicas) (len (splitList "," $record.data.TRIMARAN_JOIN)) }}true{{ end }}
 {{- end }}
 {{- end }}
 

@@ -22,7 +22,7 @@
 {{- end }}
 {{- range $check, $revision := .Values.force }}
 {{- if gt (int $revision) $.Release.Revision }}
-{{- fail (printf "force.%s names a future revision; this one is %d" $check $.Release.Revision) }}
+{{- fail (printf "force.%s names a future revision; this one is %d. Unset it if it is left over from an earlier upgrade" $check $.Release.Revision) }}
 {{- end }}
 {{- end }}
 

@@ -1,4 +1,4 @@
-//! Wakes watch streams a few at a time, so that a burst of events cannot delay other requests.
+//! Wakes watch streams a few at a time, so that requests do not wait for a whole burst of events.
 //!
 //! One write can have events for ten thousand connections. If they were all woken at once, every
 //! request, lease renewal and peer heartbeat would queue behind ten thousand socket writes, because

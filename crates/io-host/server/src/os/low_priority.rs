@@ -29,7 +29,7 @@ mod tests {
     use crate::os::platform::NICER;
     use rustix::process::getpriority_process;
 
-    /// Regression test: such a thread had its priority lowered twice.
+    /// Regression test: a thread started by a low-priority worker had its priority lowered again.
     #[test]
     fn thread_spawned_by_a_low_priority_worker_has_the_same_priority() {
         let nice = || getpriority_process(None).unwrap();

@@ -24,6 +24,8 @@ struct Cli {
 enum Command {
     /// Run all workloads against etcd, ZooKeeper and Consul, print result tables and draw a chart
     Workloads(workloads::Args),
+    /// Measure throughput and p99 latency with 1 to 4,096 clients, against etcd and ZooKeeper
+    Curves(workloads::curves::Args),
     /// Compare latency with etcd under the load of a large Kubernetes cluster
     Kubernetes(kubernetes::Args),
     /// Compare Trimaran and Consul agents, and measure the cost of thousands of idle agents
@@ -66,6 +68,7 @@ fn main() -> ExitCode {
     }
     xtask::exit_code(match &command {
         Command::Workloads(args) => workloads::run(&setup, args),
+        Command::Curves(args) => workloads::curves::run(&setup, args),
         Command::Kubernetes(args) => kubernetes::run(&setup, args),
         Command::Agents(args) => agents::run(&setup, args),
         Command::Failover(args) => failover::run(&setup, args),

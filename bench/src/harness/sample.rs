@@ -12,6 +12,7 @@ pub(crate) enum Unit {
     /// CPU time per operation.
     Micros,
     Mebibytes,
+    Bytes,
 }
 
 impl Unit {
@@ -24,6 +25,7 @@ impl Unit {
             Self::Micros if value >= 1e3 => number(value / 1e3) + " ms",
             Self::Micros => number(value) + " µs",
             Self::Mebibytes => number(value) + " MiB",
+            Self::Bytes => number(value) + " bytes",
         }
     }
 }
@@ -88,8 +90,11 @@ impl fmt::Display for Sample {
             return Ok(());
         }
         let cpu = Unit::Micros.format(self.cpu_us);
-        let memory = Unit::Mebibytes.format(self.memory_mib);
-        write!(f, "CPU {cpu}  memory {memory}")
+        write!(f, "CPU {cpu}")?;
+        if self.memory_mib.is_nan() {
+            return Ok(());
+        }
+        write!(f, "  memory {}", Unit::Mebibytes.format(self.memory_mib))
     }
 }
 
@@ -107,7 +112,7 @@ impl Medians {
     pub(crate) fn ratio(self) -> f64 {
         match self.unit {
             Unit::PerSecond => self.theirs / self.ours,
-            Unit::Millis | Unit::Micros | Unit::Mebibytes => self.ours / self.theirs,
+            Unit::Millis | Unit::Micros | Unit::Mebibytes | Unit::Bytes => self.ours / self.theirs,
         }
     }
 }

@@ -1,7 +1,8 @@
-//! Building blocks for SVG charts: bars, text, and a page that supports light and dark themes.
+//! Building blocks for SVG charts: bars, lines, text, and a page that supports light and dark themes.
 
 pub(crate) const WIDTH: f64 = 900.0;
 const STYLE: &str = "text{font:13px system-ui,sans-serif;fill:#1b1b1b}.b{font-weight:bold}.s{fill:#595959}\
+.m{text-anchor:middle}\
 .paper{fill:#fff}\
 @media(prefers-color-scheme:dark){text{fill:#ececec}.s{fill:#b3b3b3}.paper{fill:#16181b}}";
 
@@ -22,8 +23,16 @@ pub(crate) fn rectangle(colour: &str, x: f64, y: f64, width: f64, height: f64) -
     )
 }
 
-/// Renders text that is vertically aligned with a bar at `y`. `class` may be `b` (bold) or `s`
-/// (grey).
+pub(crate) fn polyline(colour: &str, width: f64, points: &[[f64; 2]]) -> String {
+    let points: Vec<_> = points.iter().map(|[x, y]| format!("{x:.1},{y:.1}")).collect();
+    let points = points.join(" ");
+    format!(
+        "<polyline fill=\"none\" stroke=\"{colour}\" stroke-width=\"{width}\" points=\"{points}\"/>\n"
+    )
+}
+
+/// Renders text that is vertically aligned with a bar at `y`. `class` may include `b` (bold), `s`
+/// (grey) and `m` (centered on `x`).
 pub(crate) fn text(class: &str, x: f64, y: f64, text: &str) -> String {
     format!("<text class=\"{class}\" x=\"{x:.1}\" y=\"{}\">{}</text>\n", y + 16.0, escaped(text))
 }

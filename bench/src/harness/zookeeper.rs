@@ -26,6 +26,7 @@ const PROPERTIES: &str = "-Dzookeeper.nio.numWorkerThreads=0 \
 const SETTINGS: &str = "initLimit=10
 syncLimit=5
 maxClientCnxns=0
+globalOutstandingLimit=20000
 clientPortListenBacklog=1024
 clientPortAddress=127.0.0.1
 admin.enableServer=false

@@ -1,11 +1,14 @@
-//! The `bench workloads` flags, and the load plans derived from them.
+//! The flags of `bench workloads` and `bench curves`, and the load plans derived from them.
 
 use super::side::Side;
+use super::suite::Suite;
 use crate::harness::cluster::System;
-use crate::harness::setup::{LoadFlags, Subject};
+use crate::harness::setup::{LoadFlags, Setup, Subject};
 use crate::load::plan::{Plan, To};
+use crate::load::stats::report::machine;
 use clap::value_parser;
 use std::path::PathBuf;
+use time::OffsetDateTime;
 use xtask::Result;
 
 /// The default duration of a run, in seconds.
@@ -94,6 +97,33 @@ impl Flags {
     /// Consul.
     pub(super) fn build(&self, subject: Subject) -> Option<System<'_>> {
         subject.pick([Some(System::Trimaran), self.baseline.as_deref().map(System::Baseline)])
+    }
+
+    /// Returns the display name of the system that Trimaran is compared with.
+    pub(super) fn peer_name(&self, setup: &Setup, suite: &Suite) -> Result<String> {
+        match self.baseline {
+            Some(_) => Ok(format!("baseline ({} API)", suite.name)),
+            None => (suite.peer)(setup),
+        }
+    }
+
+    /// Returns the lines that state the setup, machine, date and command line of a measurement.
+    pub(super) fn footer(&self, command: &str) -> [String; 3] {
+        let Self { pairs, compact_every, .. } = self;
+        let compactions =
+            compact_every.map(|every| format!(" --compact-every {every}")).unwrap_or_default();
+        let seconds = self.seconds();
+        let date = OffsetDateTime::now_utc().date();
+        let machine = machine().unwrap_or_else(|| "unknown".into());
+        [
+            format!(
+                "Medians of {pairs} alternating runs. Three nodes each, every write synced to disk."
+            ),
+            format!("The nodes and the load generator share one machine: {machine}."),
+            format!(
+                "Measured on {date} by: {command} --pairs {pairs} --seconds {seconds}{compactions}"
+            ),
+        ]
     }
 
     pub(super) fn seconds(&self) -> u64 {

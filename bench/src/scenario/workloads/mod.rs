@@ -6,8 +6,10 @@
 
 mod chart;
 mod consul;
+pub(crate) mod curves;
 mod etcd;
 mod flags;
+mod plot;
 mod side;
 mod suite;
 mod zookeeper;
@@ -16,14 +18,12 @@ use crate::harness::results::rotated;
 use crate::harness::sample::{Comparison, Sample, Section};
 use crate::harness::setup::{Setup, work_dir};
 use crate::harness::table;
-use crate::load::stats::report::machine;
 use clap::builder::PossibleValuesParser;
 use flags::Flags;
 use side::Side;
 use std::path::PathBuf;
 use std::time::Instant;
 use suite::{Clusters, Row, Stage, Suite};
-use time::OffsetDateTime;
 use xtask::Result;
 
 const SUITES: [&Suite; 3] = [&etcd::SUITE, &zookeeper::SUITE, &consul::SUITE];
@@ -55,25 +55,8 @@ impl Args {
         suite.rows().filter(|row| self.wants(suite, row)).count()
     }
 
-    /// Returns the footer lines, which state the setup, machine, date and command line of the
-    /// measurement.
     fn footer(&self) -> [String; 3] {
-        let Flags { pairs, compact_every, .. } = self.flags;
-        let compactions =
-            compact_every.map(|every| format!(" --compact-every {every}")).unwrap_or_default();
-        let seconds = self.flags.seconds();
-        let date = OffsetDateTime::now_utc().date();
-        let machine = machine().unwrap_or_else(|| "unknown".into());
-        let command = [&["bench workloads".into()], &self.rows[..]].concat().join(" ");
-        [
-            format!(
-                "Medians of {pairs} alternating runs. Three nodes each, every write synced to disk."
-            ),
-            format!("The nodes and the load generator share one machine: {machine}."),
-            format!(
-                "Measured on {date} by: {command} --pairs {pairs} --seconds {seconds}{compactions}"
-            ),
-        ]
+        self.flags.footer(&[&["bench workloads".into()], &self.rows[..]].concat().join(" "))
     }
 }
 
@@ -111,10 +94,7 @@ impl Runner<'_> {
     /// Runs the selected workloads in a suite, printing each result as it completes. A failed
     /// workload does not stop the remaining ones.
     fn measure_suite(&mut self, suite: &Suite) -> Result<Section> {
-        let peer = match self.args.flags.baseline {
-            Some(_) => format!("baseline ({} API)", suite.name),
-            None => (suite.peer)(self.setup)?,
-        };
+        let peer = self.args.flags.peer_name(self.setup, suite)?;
         println!("{}", table::header(&peer));
         let mut rows = Vec::new();
         for stage in suite.stages {

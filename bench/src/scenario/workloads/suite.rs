@@ -12,6 +12,10 @@ use xtask::Result;
 /// response is incorrect.
 pub(super) type Row = (&'static str, fn(&Flags, &mut Side) -> Result<Sample>);
 
+/// Starts and prepares a cluster of the given Trimaran build, or of the other system if the build
+/// is `None`.
+pub(super) type Start = fn(&Setup, &Flags, Option<System<'_>>) -> Result<Side>;
+
 /// All workloads that compare Trimaran with one other system.
 pub(super) struct Suite {
     /// The name of the other system on the command line.
@@ -23,9 +27,7 @@ pub(super) struct Suite {
 
 /// A group of workloads that need the same cluster setup.
 pub(super) struct Stage {
-    /// Starts and prepares a cluster of the given Trimaran build, or of the other system if the
-    /// build is `None`.
-    pub(super) start: fn(&Setup, &Flags, Option<System<'_>>) -> Result<Side>,
+    pub(super) start: Start,
     pub(super) clusters: Clusters,
     pub(super) rows: &'static [Row],
 }

@@ -4,6 +4,7 @@
 //! ZooKeeper elections take longer with a large data tree. The memory workload also uses new
 //! clusters.
 
+use super::curves::{Curves, Workload};
 use super::flags::{Flags, ZookeeperFlags};
 use super::side::Side;
 use super::suite::{Clusters, Stage, Suite};
@@ -64,6 +65,27 @@ pub(super) const SUITE: Suite = Suite {
             start: |setup, flags, build| start(setup, flags, build, FOR_MEMORY),
             clusters: Clusters::Once,
             rows: &[("zk-memory", footprint)],
+        },
+    ],
+};
+
+pub(super) const CURVES: Curves = Curves {
+    suite: &SUITE,
+    start: start_for_load,
+    workloads: [
+        Workload {
+            name: "setData",
+            measure: |flags, side, row| {
+                let plan = plan(flags, side, row)?;
+                measure(&plan, &set(plan.val_size))
+            },
+        },
+        Workload {
+            name: "getData",
+            measure: |flags, side, row| {
+                let plan = plan(flags, side, row)?;
+                measure(&plan, &get(plan.val_size, false))
+            },
         },
     ],
 };

@@ -1,8 +1,9 @@
 //! Workloads that read and write individual keys.
 
 use super::measure::{check, measure_writes, with_clients};
+use crate::harness::cluster::{anonymous_memory, mean_mib, peak_of};
 use crate::harness::compaction::with_compactions;
-use crate::harness::sample::{Sample, Unit, size};
+use crate::harness::sample::{Sample, Unit, count, size};
 use crate::load::plan::{Plan, Verb};
 use crate::load::request::workload::{distinct, put, put_all, range, scattered, value};
 use crate::load::run;
@@ -10,7 +11,8 @@ use crate::load::stats::timing::Timing;
 use crate::load::worker::clients::{Clients, Turn};
 use crate::scenario::workloads::flags::Flags;
 use crate::scenario::workloads::side::Side;
-use std::cell::Cell;
+use base::prng::Prng;
+use std::cell::{Cell, RefCell};
 use std::thread;
 use std::time::{Duration, Instant};
 use xtask::Result;
@@ -30,11 +32,32 @@ pub(super) fn puts(flags: &Flags, side: &mut Side) -> Result<Sample> {
     // Compaction keeps the history bounded, so it is fair to report the peak memory of the run.
     let interval = Duration::from_secs(seconds);
     let name = format!("{name}, with a compaction every {seconds} s");
+    let device_bytes = || -> Result<f64> {
+        side.cluster.settle()?;
+        // Some file systems have no block device.
+        Ok(side.cluster.device_bytes().unwrap_or(f64::NAN))
+    };
+    let (bytes, revision) = (device_bytes()?, side.cluster.revision()?);
     let (sample, compacted) =
         with_compactions(&side.cluster, interval, || measure_load(name, side, &plan));
     let sample = sample?;
     compacted?;
-    Ok(sample)
+    let puts = (side.cluster.revision()? - revision) as f64;
+    let bytes_per_put = (device_bytes()? - bytes) / puts;
+    Ok(sample.with("written to the shared device per put", Unit::Bytes, bytes_per_put))
+}
+
+/// Measures puts, and then compacts them so that the history does not grow from run to run.
+pub(super) fn puts_for_curve(flags: &Flags, side: &Side, row: &str) -> Result<Timing> {
+    let timing = Timing::of(&run::measure(&flags.plan(side, 0, row)?)?)?;
+    let cluster = &side.cluster;
+    cluster.client(&format!("ctl compaction --physical {}", cluster.revision()?))?;
+    cluster.settle()?;
+    Ok(timing)
+}
+
+pub(super) fn gets_for_curve(flags: &Flags, side: &Side, row: &str) -> Result<Timing> {
+    Timing::of(&run::measure(&Plan { verb: Verb::Get, ..flags.plan(side, 0, row)? })?)
 }
 
 pub(super) fn gets(flags: &Flags, side: &mut Side) -> Result<Sample> {
@@ -66,11 +89,46 @@ fn measure_load(name: String, side: &Side, plan: &Plan) -> Result<Sample> {
 
 /// Writes all keys and returns a plan for the `bench load` generator, which has the lowest CPU
 /// overhead.
-fn filled(flags: &Flags, side: &Side, verb: Verb) -> Result<Plan> {
+pub(super) fn filled(flags: &Flags, side: &Side, verb: Verb) -> Result<Plan> {
     with_clients(flags, side, "", async |clients| {
         clients.fill().await?;
         Ok(Plan { verb, rate: flags.rate, ..clients.plan.clone() })
     })
+}
+
+/// Returns the load flags for a store of large values, which has 3 GB by default.
+fn large_store(flags: &Flags) -> Result<String> {
+    Ok(format!("--clients 64 --val-size 15000 --keys {}", 2 * flags.keys(1)?))
+}
+
+pub(super) fn fill_large_store(flags: &Flags, side: &Side) -> Result {
+    with_clients(flags, side, &large_store(flags)?, async |clients| clients.fill().await)?;
+    side.cluster.settle()
+}
+
+/// Measures random updates. The memory excludes mapped files, because etcd maps its whole database.
+pub(super) fn updates_of_large_store(flags: &Flags, side: &mut Side) -> Result<Sample> {
+    let cluster = &side.cluster;
+    let interval = Duration::from_secs(flags.compact_every.unwrap_or(10));
+    let row = large_store(flags)?;
+    let update = || {
+        with_clients(flags, side, &row, async |clients| {
+            let value = value(clients.plan.val_size, false);
+            let prng = RefCell::new(Prng::new(cluster.revision()?));
+            let update = async |Turn { channel, number, .. }: Turn<'_>| {
+                let key = prng.borrow_mut().below(clients.plan.keys);
+                Ok(channel.put(&put(key, &distinct(&value, number))).await.map(drop)?)
+            };
+            let name = format!("update among {} values of 15 kB", count(clients.plan.keys));
+            Ok((name, clients.measure(update).await?))
+        })
+    };
+    let ((updated, compacted), peaks) =
+        peak_of(anonymous_memory, &cluster.pids(), || with_compactions(cluster, interval, update));
+    let (name, timing) = updated?;
+    compacted?;
+    cluster.settle()?;
+    Ok(Sample::throughput(name, timing).with_p99(timing).with_memory(mean_mib(&peaks)))
 }
 
 pub(super) fn large_puts(flags: &Flags, side: &mut Side) -> Result<Sample> {

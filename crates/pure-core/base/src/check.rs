@@ -67,6 +67,8 @@ marks! {
     AppendRejected,
     /// A follower needed entries that the leader had already evicted.
     FollowerBehind,
+    /// A commit notice was deferred, because its recipient had no clients.
+    CommitNoticeDeferred,
     /// Entries covered by a checkpoint were evicted from the in-memory log.
     LogTrimmed,
     /// A leader stopped retaining entries for a follower that was receiving a checkpoint, because

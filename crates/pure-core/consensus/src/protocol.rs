@@ -159,6 +159,12 @@ impl Protocol {
         dispatch!(self, it => it.core_mut().trim.backlog_after = after);
     }
 
+    /// Returns the memory used by all entries in the log, including the backlog, in bytes.
+    #[must_use]
+    pub fn held_bytes(&self) -> usize {
+        dispatch!(self, it => it.core().log.held_bytes())
+    }
+
     /// Returns the memory used by the backlog, in bytes.
     #[must_use]
     pub fn backlog_bytes(&self) -> usize {

@@ -13,6 +13,7 @@ mod acl;
 mod contract;
 mod encode;
 pub mod jute;
+mod names;
 mod path;
 mod policy;
 mod request;
@@ -22,6 +23,7 @@ mod watches;
 
 pub use acl::{Acl, Acls, Credentials, Identity, Scheme, permission};
 pub use contract::WatchFilter;
+pub use names::Names;
 pub use path::{CONFIG, Path, PathSample};
 pub use policy::Policy;
 pub use request::{Attachment, Command, Mode, Op, Query, Read, WatchKind};

@@ -1,6 +1,7 @@
 //! Responses, and the changes that trigger watches.
 
 use crate::acl::{self, Acls};
+use crate::names::Names;
 use crate::path::Path;
 use alloc::vec::Vec;
 use base::Revision;
@@ -149,7 +150,7 @@ pub enum Outcome {
         stat: Stat,
     },
     Children {
-        names: Vec<Bytes>,
+        names: Names,
         stat: Stat,
     },
     Acl {
@@ -157,7 +158,7 @@ pub enum Outcome {
         stat: Stat,
     },
     Paths {
-        paths: Vec<Bytes>,
+        paths: Names,
     },
     Count {
         count: u64,
@@ -259,7 +260,7 @@ impl Outcome {
                 Self::Missed { path, .. } => path.bytes().len(),
                 Self::Data { data, .. } => data.as_ref().map_or(0, Bytes::len),
                 Self::Children { names, .. } | Self::Paths { paths: names } => {
-                    names.iter().map(|it| 4 + it.len()).sum()
+                    names.as_jute().len()
                 }
                 Self::ChildPage { children, .. } => {
                     children.iter().map(|it| CHILD_COST + it.name.len()).sum()

@@ -18,6 +18,7 @@ use crate::peer::tunnel::AdminConnection;
 use crate::transport::budget::share::Budgets;
 use crate::transport::client_socket::ClientSocket;
 use crate::transport::http2::pings::Pings;
+use crate::transport::http2::repoll::Repoll;
 use crate::transport::identity::Origin;
 use crate::transport::listen::{self, DnsSockets, Listener};
 use crate::transport::slots::{ConnectionSlots, Http1Slot};
@@ -313,7 +314,7 @@ async fn http2(stream: ClientSocket, from: SocketAddr, client: HttpClient, share
         Ok(Ok(stream)) => {
             let connection =
                 Connection::new(shared.clone(), client, stream, calls, traffic, probes_only);
-            connection.serve(shared.dispatcher.closing()).await;
+            Repoll::new(connection.serve(shared.dispatcher.closing())).await;
         }
         Ok(Err(why)) => debug!(%from, %why, "HTTP/2 handshake failed"),
         Err(_) => debug!(%from, "timed out waiting for the client's HTTP/2 settings"),

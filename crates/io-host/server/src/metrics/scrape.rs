@@ -217,7 +217,7 @@ impl Scrape {
             ("etcd_server_proposals_pending", "Number of writes waiting for a response", pending),
             ("trimaran_log_pending_bytes", "Number of log bytes that are not yet durable", lane.log_bytes),
             ("trimaran_log_backlog_bytes", "Log bytes kept in memory for absent or lagging members", lane.backlog_bytes),
-            ("trimaran_messages_waiting", "Number of peer messages waiting for a disk write", lane.messages),
+            ("trimaran_messages_waiting", "Number of peer messages that are deferred or waiting for a disk write", lane.messages),
             ("etcd_debugging_mvcc_watcher_total", "Number of open watches", lane.watches),
             ("trimaran_watches_relayed", "Number of watches on shards held by other members", lane.watches_relayed),
             ("trimaran_response_part_bytes", "Bytes of large responses in transit between members", lane.part_bytes),
@@ -233,9 +233,26 @@ impl Scrape {
             ("trimaran_watch_backlog_bytes", "Bytes of changes not yet delivered to watches", lane.watch_backlog_bytes),
         ]);
         self.add_values(lane.values);
+        self.add_memory(lane);
         let frames = Class::ALL.into_iter().zip(inbox.frame_bytes);
         let frames = frames.map(|(class, bytes)| ([("class", class_name(class))], bytes as i64));
         self.labelled("trimaran_inbox_frame_bytes", "Bytes of peer frames queued for the event loop", frames);
+    }
+
+    fn add_memory(&mut self, lane: &Queues) {
+        let parts = [
+            ("data", lane.memory.data),
+            ("history", lane.memory.history),
+            ("log", lane.memory.log),
+            ("unsaved_values", lane.memory.unsaved_values),
+            ("value_cache", lane.values.cache_bytes),
+            ("requests", lane.request_bytes as u64),
+        ];
+        self.labelled(
+            "trimaran_memory_bytes",
+            "Estimated memory used for replicas, cached values and requests, in bytes",
+            parts.map(|(part, bytes)| ([("part", part)], bytes.cast_signed())),
+        );
     }
 
     fn add_values(&mut self, values: ValueCounts) {

@@ -55,6 +55,7 @@ pub(crate) struct Driver {
     pub(crate) ready: watch::Sender<bool>,
     pub(crate) left: watch::Sender<bool>,
     pub(crate) waiting: Waiters,
+    pub(crate) serves_dns: bool,
     /// Turns that take longer than this are logged and counted. Zero disables this.
     pub(crate) slow_apply: Duration,
     /// The size of the log write in progress, in bytes.
@@ -107,6 +108,9 @@ impl EventLoop for Driver {
             self.lane.step(now, event, &mut self.out);
         }
         if self.lane.deadline().is_some_and(|deadline| deadline <= now) {
+            if self.serves_dns || self.metrics.counted.connections.get() > 0 {
+                self.lane.step(now, Event::ClientsConnected, &mut self.out);
+            }
             self.lane.step(now, Event::Timeout, &mut self.out);
             if !is_short {
                 // Reading this clock requires a system call, so do not read it on every turn.

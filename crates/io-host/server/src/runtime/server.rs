@@ -259,6 +259,7 @@ impl Server {
             ready,
             left,
             waiting: Waiters::new(config.slow_request),
+            serves_dns: !config.consul.listen_dns.is_empty(),
             slow_apply: config.slow_apply,
             writing: 0,
             under_load_until: Time::ZERO,

@@ -19,6 +19,7 @@ use crate::job::{CheckpointControl, StoredCheckpoint};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::cipher::KeyId;
+use base::limits::LARGE_VALUE_BYTES;
 use base::{ChunkId, GroupId, Index};
 use core::sync::atomic::Ordering;
 use journal::checkpoint::{Chunk, Contents, Slot};
@@ -56,6 +57,8 @@ pub(crate) struct StoredCheckpoints {
     writing: Option<CheckpointInProgress>,
     /// Log bytes written since the newest checkpoint.
     since: u64,
+    /// The size of the entries since the newest checkpoint that can contain a large value.
+    large_since: u64,
     /// All value chunks that the current state, or a snapshot of an earlier state, may still use
     /// (I224). The next checkpoint deletes any other chunk that no manifest lists.
     pub(crate) value_chunks: ValueChunks,
@@ -72,6 +75,8 @@ pub(crate) struct StoredCheckpoints {
 struct CheckpointInProgress {
     /// Log bytes written since the checkpoint started.
     since: u64,
+    /// The value of [`StoredCheckpoints::large_since`] when the checkpoint started.
+    large_before: u64,
     control: Arc<CheckpointControl>,
     was_requested: bool,
     key: KeyId,
@@ -100,10 +105,23 @@ impl StoredCheckpoints {
     /// which dominates for small writes.
     pub(crate) const fn on_entry(&mut self, body: usize) {
         self.on_bytes(journal::record::stored_bytes(body) as u64);
+        if body >= LARGE_VALUE_BYTES {
+            self.large_since += body as u64;
+        }
     }
 
-    /// Counts bytes as if they had been written to the log.
-    pub(crate) const fn on_bytes(&mut self, bytes: u64) {
+    /// Estimates the size of the large values that no checkpoint has stored yet, in bytes.
+    pub(crate) const fn unsaved_value_bytes(&self) -> u64 {
+        self.large_since
+    }
+
+    /// Counts large values that an entry has copied, as if they had been written to the log.
+    pub(crate) const fn on_values_copied(&mut self, bytes: u64) {
+        self.on_bytes(bytes);
+        self.large_since += bytes;
+    }
+
+    const fn on_bytes(&mut self, bytes: u64) {
         self.since = self.since.saturating_add(bytes);
         if let Some(writing) = &mut self.writing {
             writing.since = writing.since.saturating_add(bytes);
@@ -189,8 +207,13 @@ impl StoredCheckpoints {
     pub(crate) fn begin(&mut self, key: KeyId) -> Arc<CheckpointControl> {
         base::invariant!(I221, self.writing.is_none(), "a checkpoint is already in progress");
         let was_requested = core::mem::take(&mut self.is_requested);
-        let writing =
-            CheckpointInProgress { since: 0, control: Arc::default(), was_requested, key };
+        let writing = CheckpointInProgress {
+            since: 0,
+            large_before: self.large_since,
+            control: Arc::default(),
+            was_requested,
+            key,
+        };
         Arc::clone(&self.writing.insert(writing).control)
     }
 
@@ -227,7 +250,10 @@ impl StoredCheckpoints {
 
     /// Records a checkpoint that has become durable.
     pub(crate) fn on_written(&mut self, kept: StoredCheckpoint) {
-        self.since = self.writing.take().map_or(self.since, |writing| writing.since);
+        if let Some(writing) = self.writing.take() {
+            self.since = writing.since;
+            self.large_since = self.large_since.saturating_sub(writing.large_before);
+        }
         self.failed_bytes = None;
         self.damaged.retain(|slot| *slot != kept.slot);
         self.under_former_key.retain(|slot| *slot != kept.slot);
@@ -262,6 +288,7 @@ impl StoredCheckpoints {
         self.damaged.clear();
         self.is_missing_fallback = true;
         self.since = 0;
+        self.large_since = 0;
     }
 
     /// Returns the index of the last installed checkpoint, which local checkpoints inherit (I220).

@@ -67,6 +67,10 @@ pub enum Event {
     /// Starts a short turn, for a thread that must return to other work quickly. The lane postpones
     /// any work that could be expensive.
     ShortTurn,
+    /// Reports that the node has idle clients, or a DNS listener, whose clients have no connection.
+    /// Their reads must not lag, so the node keeps asking for prompt commit notices. While this is
+    /// the case, the driver delivers the event before each [`Event::Timeout`].
+    ClientsConnected,
     /// Resumes postponed work.
     ///
     /// If `Lane::has_postponed_work` returns true after a turn that was not short, the driver first

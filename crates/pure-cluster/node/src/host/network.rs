@@ -3,6 +3,7 @@
 
 use crate::peer::addresses::Peers;
 use crate::peer::connectivity::Connectivity;
+use crate::peer::outgoing::deferred::Passivity;
 use crate::peer::outgoing::{Outgoing, Sender};
 use crate::peer::round_trip::RoundTrips;
 use crate::peer::wire::PeerMessage;
@@ -21,6 +22,7 @@ pub(crate) struct Network {
     pub(crate) links: Connectivity,
     pub(crate) round_trips: RoundTrips,
     pub(crate) outgoing: Outgoing,
+    pub(crate) passivity: Passivity,
 }
 
 impl Network {
@@ -39,6 +41,7 @@ impl Network {
             links: Connectivity::new(timing.heartbeat, lately(timing), now),
             round_trips: RoundTrips::new(process),
             outgoing: Outgoing::default(),
+            passivity: Passivity::default(),
         }
     }
 
@@ -51,6 +54,24 @@ impl Network {
     pub(crate) fn send_about(&mut self, group: GroupId, to: NodeId, message: PeerMessage) {
         let sender = Sender { group, incarnation: self.owner.incarnation, ..self.sender };
         self.outgoing.send(sender, to, message);
+    }
+
+    /// Records that this node has a client, and asks its leaders for prompt commit notices again.
+    pub(crate) fn on_client(&mut self) {
+        for peer in self.passivity.on_client() {
+            self.send(peer, PeerMessage::Passive { is_passive: false });
+        }
+    }
+
+    /// Renews this node's declarations that it is passive, and lets those of its peers expire.
+    pub(crate) fn tick_passivity(&mut self, has_clients: bool) {
+        self.outgoing.deferred.tick();
+        if has_clients {
+            return self.on_client();
+        }
+        for peer in self.passivity.on_quiet_tick() {
+            self.send(peer, PeerMessage::Passive { is_passive: true });
+        }
     }
 
     /// Returns true if `node` is this node, or if messages are getting through in both directions.

@@ -9,7 +9,7 @@
 //! checkpoints. Large values are stored separately and are not verified here (see `values::write`).
 
 use super::outcome::{FailedWrite, Outcome, StoredCheckpoint};
-use super::values::{Thinning, ValueContext, ValueWriter};
+use super::values::{Thinning, ValueContext, ValueStep, ValueWriter};
 use crate::request::snapshot::Source;
 use crate::state::describe_group;
 use alloc::collections::{BTreeSet, VecDeque};
@@ -59,10 +59,10 @@ pub(crate) struct CheckpointControl {
 #[derive(Clone, Debug)]
 enum CheckpointStage {
     Chunks,
-    /// Reading the large values that must be moved.
-    Moves,
+    /// Reading large values that must be moved. This alternates with the next stage.
+    ReadingValues,
     /// Writing the new value chunks.
-    Values,
+    WritingValues,
     /// Verifying a chunk that should already be in the slot.
     Verify(Chunk, Bytes),
     /// Writing a chunk that is not in the slot.
@@ -130,17 +130,23 @@ impl Checkpoint {
                     None => {
                         let older = self.older.as_ref().map_or(&[][..], |it| &it.contents.values);
                         self.values.begin(self.source.take_values(), older);
-                        CheckpointStage::Moves
+                        CheckpointStage::WritingValues
                     }
                 },
-                CheckpointStage::Moves => match self.values.next_read() {
-                    Some(op) => return Some(op),
-                    None => CheckpointStage::Values,
-                },
-                CheckpointStage::Values => match self.values.next_places() {
-                    Some(plain) => self.add_chunk(plain),
-                    None => return self.values.next_write().or_else(|| Some(self.commit())),
-                },
+                CheckpointStage::ReadingValues | CheckpointStage::WritingValues => {
+                    match self.values.next_step() {
+                        Some(ValueStep::Read(op)) => {
+                            self.stage = CheckpointStage::ReadingValues;
+                            return Some(op);
+                        }
+                        Some(ValueStep::Write(op)) => {
+                            self.stage = CheckpointStage::WritingValues;
+                            return Some(op);
+                        }
+                        Some(ValueStep::Places(plain)) => self.add_chunk(plain),
+                        None => return Some(self.commit()),
+                    }
+                }
                 CheckpointStage::Verify(chunk, _) => {
                     return Some(self.files.read_chunk(chunk));
                 }
@@ -173,7 +179,11 @@ impl Checkpoint {
     }
 
     const fn stage_after_chunk(&self) -> CheckpointStage {
-        if self.values.is_writing() { CheckpointStage::Values } else { CheckpointStage::Chunks }
+        if self.values.has_begun() {
+            CheckpointStage::WritingValues
+        } else {
+            CheckpointStage::Chunks
+        }
     }
 
     /// Adds a chunk to the table of contents, and returns the stage that verifies or writes it.
@@ -254,10 +264,10 @@ impl Checkpoint {
         }
         // Compute the full size of the checkpoint, to determine whether it would free space. The
         // size of the state in memory is not a reliable indicator.
-        while let Some(plain) = self.source.next_state_chunk().or_else(|| self.values.next_places())
-        {
+        while let Some(plain) = self.source.next_state_chunk() {
             self.remaining_bytes += plain.len() as u64;
         }
+        self.remaining_bytes += self.values.abandon();
         let values = self.source.take_values();
         self.remaining_bytes += values.len() as u64 * PLACE_BYTES_MAX;
         self.stage = CheckpointStage::Thin(self.values.thin(files, retained, &values), ops);
@@ -268,13 +278,15 @@ impl Checkpoint {
     /// free space for the log, including any checkpoint that is no longer retained.
     pub(super) fn on_failed(&mut self, error: DiskError) -> Option<DiskError> {
         match self.stage {
-            CheckpointStage::Moves | CheckpointStage::Verify(..) | CheckpointStage::Thin(..) => {
+            CheckpointStage::ReadingValues
+            | CheckpointStage::Verify(..)
+            | CheckpointStage::Thin(..) => {
                 self.on_read(&Bytes::new());
                 return None;
             }
             CheckpointStage::Remove(_) => return Some(error),
             CheckpointStage::Chunks
-            | CheckpointStage::Values
+            | CheckpointStage::WritingValues
             | CheckpointStage::Write(..)
             | CheckpointStage::List => {}
         }

@@ -69,6 +69,10 @@ impl Lane {
         let Self { host, router, control, detector, subrequests, .. } = self;
         let GroupMessage { group, incarnation, message, .. } = envelope;
         let call = |id| PeerCall { peer: from, id };
+        if matches!(&message, PeerMessage::ProtocolMessage(it) if it.carries_commit_with_entries())
+        {
+            host.net.passivity.on_append(from);
+        }
         match message {
             PeerMessage::Heartbeat { node, groups } => {
                 control.replacements.on_heartbeat(now, from, incarnation);
@@ -91,6 +95,9 @@ impl Lane {
                 }
             }
             PeerMessage::Headroom(headroom) => space::on_headroom(host, now, from, headroom, out),
+            PeerMessage::Passive { is_passive } => {
+                host.net.outgoing.deferred.on_passive(from, is_passive);
+            }
             PeerMessage::Stamp(stamp) => detector.on_stamp(&mut host.net, now, from, stamp),
             PeerMessage::MemberAddress { node, urls } => {
                 let is_gone = host.metadata().is_some_and(|it| it.members().gone(node).is_some());

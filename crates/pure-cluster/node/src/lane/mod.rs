@@ -41,7 +41,7 @@ use crate::control::failure_detector::{FailureDetector, on_capacity, on_link};
 use crate::control::membership::readiness::Readiness;
 use crate::control::scheduler::JobScheduler;
 use crate::event::{
-    AccessConfig, Action, Class, Event, Halt, NO_TERM, Note, RequestError, Response,
+    AccessConfig, Action, Class, Event, Halt, NO_TERM, Note, RequestError, Response, StartStatus,
 };
 use crate::host::ReplicaHost;
 use crate::host::backlog::share_backlog;
@@ -206,6 +206,7 @@ impl Lane {
                 self.run_subrequests(now, out);
             }
             Event::Client { id, input } => {
+                host.net.on_client();
                 self.with_clients(now, out, |clients, cx| clients.on_input(cx, id, input));
             }
             Event::LoadValues { id, needs } => host.requests.respond(
@@ -220,6 +221,7 @@ impl Lane {
             Event::Frame { from, frame } => self.on_frame(now, from, frame, out),
             Event::Disk(done) => host.on_disk(now, done, out),
             Event::ShortTurn => host.budget.begin_short_turn(),
+            Event::ClientsConnected => host.net.on_client(),
             Event::Resume => host.resume_replicas(now, out),
             Event::TurnEnd => self.end_turn(now, out),
             Event::Timeout => self.on_timeout(now, out),
@@ -239,7 +241,10 @@ impl Lane {
             }
             Event::SpareConnected { peer } => self.detector.redial.on_greeted(now, peer),
             Event::Capacity { peer, class, free } => on_capacity(host, now, peer, class, free, out),
-            Event::Watch { key, open } => self.on_watch(now, key, open, out),
+            Event::Watch { key, open } => {
+                host.net.on_client();
+                self.on_watch(now, key, open, out);
+            }
             Event::Progress { all } => watches.progress(host, now, all),
             Event::Credit { keys, batches } => {
                 for key in keys {
@@ -252,19 +257,20 @@ impl Lane {
                 }
             }
             Event::RotateKeys(rotation) => self.scheduler.rotation.request(*rotation),
-            Event::StartStatus(start_status) => {
-                host.own.new_peer_urls.clone_from(&start_status.new_peer_urls);
-                if let Some(servers) = &start_status.servers {
-                    host.own.servers.clone_from(servers);
-                    control
-                        .planner
-                        .expect_voters(servers.iter().filter(|it| !it.is_observer).count());
-                }
-                host.start_status = *start_status;
-                host.wake_if(now, |replica| replica.log.sender.group == GroupId::METADATA);
-            }
+            Event::StartStatus(status) => self.on_start_status(now, *status),
             Event::Leave => control.begin_shutdown(host, now, out),
         }
+    }
+
+    fn on_start_status(&mut self, now: Time, start_status: StartStatus) {
+        let Self { host, control, .. } = self;
+        host.own.new_peer_urls.clone_from(&start_status.new_peer_urls);
+        if let Some(servers) = &start_status.servers {
+            host.own.servers.clone_from(servers);
+            control.planner.expect_voters(servers.iter().filter(|it| !it.is_observer).count());
+        }
+        host.start_status = start_status;
+        host.wake_if(now, |replica| replica.log.sender.group == GroupId::METADATA);
     }
 
     fn on_job_done(&mut self, now: Time, done: JobDone, out: &mut Vec<Action>) {
@@ -300,6 +306,7 @@ impl Lane {
         }
         let ReplicaHost { net, requests, disk, groups, budget, .. } = &self.host;
         [
+            net.outgoing.deferred.deadline(),
             requests.deadline(),
             disk.wal.deadline(),
             disk.space.deadline(),
@@ -328,6 +335,7 @@ impl Lane {
             self.defragmentation.complete(&self.host.groups, &mut self.host.requests);
             share_backlog(&mut self.host, now);
             self.detector.tick(&mut self.host, now, out);
+            self.host.net.tick_passivity(self.may_have_readers());
             self.watches.follow_rebuild(&self.host, now);
             self.control.tick(&mut self.host, &mut self.watches, now, out);
             self.watches.tick(&mut self.host, now, out);
@@ -411,14 +419,14 @@ impl Lane {
         self.host.flush_wal(now, out);
         // Deliver responses before flushing, so that responses to peers go out in the same frames.
         self.deliver_responses(now, out);
-        self.flush_frames(out);
+        self.flush_frames(now, out);
         let Self { host, watches, authorizer, subrequests, .. } = self;
         watches.end_turn(host, authorizer, subrequests, now, out);
         // Watch polls and their responses are sent after the replication messages.
         self.with_clients(now, out, Clients::end_turn);
         self.deliver_responses(now, out);
         self.router.quiescent.end_turn(&mut self.host, now);
-        self.flush_frames(out);
+        self.flush_frames(now, out);
         let host = &mut self.host;
         host.disk.values.end_turn(out);
         host.requests.forget_finished();
@@ -454,11 +462,23 @@ impl Lane {
         !host.cannot_vote() && host.groups.iter().all(|(group, it)| is_led(group, it))
     }
 
-    fn flush_frames(&mut self, out: &mut Vec<Action>) {
-        if self.is_isolated() {
-            self.host.net.outgoing.flush(&mut Vec::new());
+    /// Returns true if a client could notice that this node learns of a commit late.
+    fn may_have_readers(&self) -> bool {
+        let Self { host, watches, clients, .. } = self;
+        if self.pending_requests() > 0 || !watches.is_empty() || !clients.is_empty() {
+            return true;
         }
-        self.host.net.outgoing.flush(out);
+        // A member without a replica may route its clients' weak reads to this node at any time.
+        let members = host.metadata().map_or(usize::MAX, |it| it.members().all().count());
+        host.net.passivity.is_about_to_declare()
+            && host.groups.iter().any(|(_, it)| it.log.members().all().len() < members)
+    }
+
+    fn flush_frames(&mut self, now: Time, out: &mut Vec<Action>) {
+        if self.is_isolated() {
+            self.host.net.outgoing.flush(now, &mut Vec::new());
+        }
+        self.host.net.outgoing.flush(now, out);
     }
 
     /// Stops the lane permanently, and fails all pending requests and watches.

@@ -41,6 +41,7 @@ impl Lane {
             return self.host.requests.reject(id, diverged::REJECTION);
         }
         let Self { host, authorizer, router, subrequests, .. } = self;
+        host.net.on_client();
         if let Body::Write(command) = &mut request.body {
             command.upgrade(host.version);
         }
@@ -154,6 +155,7 @@ impl Lane {
         let stuck = groups.iter().filter(|(_, it)| it.is_missing_value(&disk.values));
         status.queues.values = disk.values.counts(stored.sum(), stuck.count());
         status.queues.backlog_bytes = groups.backlog_bytes();
+        status.queues.memory = groups.memory();
         status.queues.expensive_reads = self.expensive_reads.count();
         status.queues.part_bytes = self.router.remote.part_bytes();
         Ok(Some(Response::Status(Box::new(status))))

@@ -129,6 +129,7 @@ impl Replica {
             | PeerMessage::Heartbeat { .. }
             | PeerMessage::Stamp(_)
             | PeerMessage::Headroom(_)
+            | PeerMessage::Passive { .. }
             | PeerMessage::Progress(_)
             | PeerMessage::MemberAddress { .. }
             | PeerMessage::Lost { .. }

@@ -386,7 +386,7 @@ impl Replica {
                 // A put that keeps the existing value copies it. Count the copy as log growth,
                 // because it also needs a checkpoint.
                 let added = state.machine.large_values().bytes.saturating_sub(before);
-                checkpoints.stored.on_bytes(added.saturating_sub(entry.body.len() as u64));
+                checkpoints.stored.on_values_copied(added.saturating_sub(entry.body.len() as u64));
             }
             let work = state.service().map_or(0, any_model::State::last_work);
             turn.budget.charge(group, WorkKind::Entries, work);

@@ -612,6 +612,21 @@ pub struct Queues {
     pub expensive_reads: usize,
     /// Statistics for large values.
     pub values: ValueCounts,
+    /// The memory used by this node's replicas.
+    pub memory: ReplicaMemory,
+}
+
+/// The estimated memory usage of replicas, in bytes. The parts do not overlap.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct ReplicaMemory {
+    /// The current keys, small values and sessions, and their indexes.
+    pub data: u64,
+    /// The old versions in etcd keyspaces, without their large values.
+    pub history: u64,
+    /// The large values that no checkpoint has written to disk yet.
+    pub unsaved_values: u64,
+    /// The log entries.
+    pub log: u64,
 }
 
 /// Statistics about the large values that a node stores on disk and loads on demand.

@@ -283,7 +283,7 @@ fn an_expensive_list_stays_ordered_with_its_events_and_delays_no_other_connectio
             scene.cluster.finish_query();
         }
         let Outcome::Children { names, .. } = scene.outcome(reader) else { panic!() };
-        assert_eq!(names.len(), 500 + 2 * (attempts - 1));
+        assert_eq!(names.count(), 500 + 2 * (attempts - 1));
         assert_eq!(scene.cluster.outputs[&reader.id].len(), 2, "each watch fires once");
         assert_eq!(scene.event(reader), "/q");
         assert_eq!(scene.event(reader), "/a");
@@ -346,7 +346,7 @@ fn a_session_moves_with_its_ephemeral_znodes_and_its_old_connection_is_closed() 
     let new = scene.connect(1, old.session.id);
     assert_eq!(scene.next(old), ClientOutput::Closed(CloseReason::Detached));
     scene.read(new, Read::Ephemerals { prefix: "/".into() });
-    assert_eq!(scene.outcome(new), Outcome::Paths { paths: vec!["/mine".into()] });
+    assert_eq!(scene.outcome(new), Outcome::Paths { paths: ["/mine"].iter().collect() });
     scene.write(Client { session: old.session, ..new }, set("/mine"));
     assert_eq!(scene.outcome(new), Code::SessionMoved.into());
 }
@@ -387,7 +387,7 @@ fn the_leader_deletes_a_znode_after_its_ttl_and_a_container_after_its_last_child
         let client = scene.connect(1, 0);
         scene.read(client, Read::Children { path: "/".into(), watch: false });
         let Outcome::Children { names, .. } = scene.outcome(client) else { panic!() };
-        assert_eq!(names, left);
+        assert_eq!(names, left.iter().collect());
     }
 }
 

@@ -15,6 +15,7 @@ mod checkpoints;
 mod cluster;
 mod connections;
 mod consistency;
+mod deferred;
 mod deleted;
 mod duplicates;
 mod encryption;

@@ -229,7 +229,23 @@ fn startup_and_checkpoints_do_not_touch_large_values() {
 }
 
 #[test]
-fn a_list_does_not_evict_the_cache() {
+fn memory_statistics_follow_values_from_the_log_to_the_disk() {
+    let mut cluster = filled(1, small_cache);
+    let before = cluster.status(0).queues.memory;
+    assert_eq!(before.unsaved_values, 0);
+    execute(&mut cluster, 0, put("small", "value"));
+    assert_eq!(cluster.status(0).queues.memory.unsaved_values, 0);
+    execute(&mut cluster, 0, put(&key(0), &value(1)));
+    let after = cluster.status(0).queues.memory;
+    assert_eq!(after.unsaved_values / VALUE_BYTES as u64, 1);
+    assert!(after.data > before.data && after.history > before.history);
+    assert!(after.log > before.log + VALUE_BYTES as u64);
+    write_checkpoints(&mut cluster);
+    assert_eq!(cluster.status(0).queues.memory.unsaved_values, 0);
+}
+
+#[test]
+fn a_list_takes_at_most_half_of_the_cache() {
     let mut cluster = filled(1, small_cache);
     restart(&mut cluster, 0);
     assert_reads(&mut cluster, 0, [7]);
@@ -241,7 +257,9 @@ fn a_list_does_not_evict_the_cache() {
     wait(&mut cluster, Duration::from_millis(100));
     let ops = count_ops(&mut cluster, 0);
     assert_reads(&mut cluster, 0, [7]);
-    assert_eq!((ops.get(), cluster.status(0).queues.values.loaded_bytes), (0, VALUE_BYTES as u64));
+    assert_eq!(ops.get(), 0);
+    let values = cluster.status(0).queues.values;
+    assert_eq!(values.loaded_bytes, (1 + CACHED / 2) * VALUE_BYTES as u64);
 }
 
 #[test]

@@ -282,7 +282,7 @@ impl Importer {
         let frozen = Source::Service(state.freeze().into());
         drop(state);
         // Its large values are in memory, or in this directory already.
-        let layout = |values| ValueLayout::incremental(values, &[]);
+        let layout = ValueLayout::incremental;
         self.directory.write_checkpoint(disk, frozen, contents, layout, Ok::<_, DiskError>)?;
         self.groups.push(replica);
         Ok(())

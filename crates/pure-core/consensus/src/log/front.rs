@@ -62,6 +62,12 @@ impl Log {
         upto
     }
 
+    /// Returns the memory used by all entries, in bytes.
+    #[must_use]
+    pub const fn held_bytes(&self) -> usize {
+        self.held_bytes
+    }
+
     /// Returns the size in bytes of the backlog: the entries that are kept only because a lagging
     /// member still needs them.
     #[must_use]

@@ -86,6 +86,24 @@ impl ProtocolMessage {
         }
     }
 
+    /// Returns true if the message only announces the commit index.
+    #[must_use]
+    pub const fn is_commit_notice(&self) -> bool {
+        matches!(
+            self,
+            Self::Raft(RaftMessage { content: raft::Content::Commit { .. }, .. })
+                | Self::Paxos(PaxosMessage { content: paxos::Content::Commit { .. }, .. })
+                | Self::Zab(ZabMessage { content: zab::Content::Commit { .. }, .. })
+        )
+    }
+
+    /// Returns true if the message replicates entries and also announces the commit index.
+    #[must_use]
+    pub fn carries_commit_with_entries(&self) -> bool {
+        !self.replicated_entries().is_empty()
+            && !matches!(self, Self::Zab(ZabMessage { content: zab::Content::Diff { .. }, .. }))
+    }
+
     /// Adjusts a message that comes from a different incarnation of a known member, such as a node
     /// that left and rejoined. Returns `None` if the message must be dropped.
     ///

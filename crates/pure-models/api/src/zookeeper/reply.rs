@@ -6,7 +6,6 @@ use super::wire::opcode::{
 };
 use super::wire::{Output, frame};
 use alloc::vec::Vec;
-use bytes::Bytes;
 use zookeeper::{Code, Event, Outcome, Path};
 
 /// The `xid` of watch events, and their connection state, which is always `SyncConnected`.
@@ -59,22 +58,18 @@ pub(super) fn event(out: &mut Vec<u8>, zxid: i64, event: Event, path: &Path) {
 
 /// Writes the reply body for a successful operation.
 pub(super) fn outcome(out: &mut Output<'_>, opcode: i32, outcome: &Outcome) {
-    let strings = |out: &mut Output<'_>, all: &[Bytes]| {
-        out.count(all.len());
-        all.iter().for_each(|it| _ = out.string(it));
-    };
     match outcome {
         Outcome::Created { path, .. } if opcode == CREATE => _ = out.string(path),
         Outcome::Created { path, stat } => _ = out.string(path).stat(stat),
         Outcome::Stat { stat } => _ = out.stat(stat),
         Outcome::Data { data, stat } => _ = out.buffer(data.as_deref()).stat(stat),
         Outcome::Children { names, stat } => {
-            strings(out, names);
+            out.strings(names);
             if opcode == GET_CHILDREN2 {
                 out.stat(stat);
             }
         }
-        Outcome::Paths { paths } => strings(out, paths),
+        Outcome::Paths { paths } => _ = out.strings(paths),
         Outcome::Acl { acls, stat } => {
             out.count(acls.len());
             for acl in acls.iter() {

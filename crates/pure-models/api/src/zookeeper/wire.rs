@@ -2,7 +2,7 @@
 //! are prefixed with their length, where -1 means null.
 
 use alloc::vec::Vec;
-use zookeeper::Stat;
+use zookeeper::{Names, Stat};
 
 pub(super) use zookeeper::jute::Input;
 
@@ -41,6 +41,11 @@ impl Output<'_> {
 
     pub(super) fn string(&mut self, bytes: &[u8]) -> &mut Self {
         self.count(bytes.len()).0.extend_from_slice(bytes);
+        self
+    }
+
+    pub(super) fn strings(&mut self, names: &Names) -> &mut Self {
+        self.count(names.count()).0.extend_from_slice(names.as_jute());
         self
     }
 

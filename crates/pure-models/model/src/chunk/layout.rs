@@ -9,7 +9,7 @@
 //! without reading them. It only writes new values and the live values of chunks that it
 //! garbage-collects, much like a log-structured file system (Rosenblum and Ousterhout, 1992).
 
-use super::value::{LoadedValue, ValueChunk, ValueHandle, ValueLocation, ValueNeeds};
+use super::value::{ValueChunk, ValueHandle, ValueLocation, ValueNeeds};
 use super::{
     CHECK_BYTES, ChunkBuilder, HEAD_BYTES, PLACES, SnapshotError, VALUES, fill, reject_if,
 };
@@ -24,7 +24,8 @@ use bytes::Bytes;
 pub(super) const VALUES_BYTES_TARGET: usize = 2 << 20;
 
 /// The maximum number of small chunks (less than a quarter full) before they are merged. Small
-/// chunks accumulate because every checkpoint ends with a partially filled chunk.
+/// chunks accumulate because every checkpoint and every batch of moved values ends with a partially
+/// filled chunk.
 pub(super) const SMALL_CHUNKS_MAX: usize = 16;
 
 /// The base budget for moving existing values in one checkpoint, in bytes. The size of the
@@ -41,10 +42,6 @@ impl ChunkNumbers {
         let next = self.0.len();
         *self.0.entry(Arc::as_ptr(chunk).addr()).or_insert(next)
     }
-
-    fn has(&self, chunk: &Arc<ValueChunk>) -> bool {
-        self.0.contains_key(&Arc::as_ptr(chunk).addr())
-    }
 }
 
 /// A chunk and the live values in it.
@@ -52,9 +49,9 @@ impl ChunkNumbers {
 pub struct ChunkUse {
     /// The chunk.
     pub chunk: Arc<ValueChunk>,
-    /// The live values, ordered by offset.
-    pub values: Vec<ValueHandle>,
-    live_bytes: u64,
+    /// The indexes of the live values among all values of the state.
+    pub(super) values: Vec<usize>,
+    pub(super) live_bytes: u64,
 }
 
 impl ChunkUse {
@@ -80,14 +77,14 @@ impl ChunkUse {
 fn chunks_of(values: &[ValueHandle]) -> Vec<ChunkUse> {
     let mut numbers = ChunkNumbers::default();
     let mut chunks = Vec::new();
-    for value in values {
+    for (index, value) in values.iter().enumerate() {
         let Some(ValueLocation { chunk, .. }) = value.place() else { continue };
         let number = numbers.of(&chunk);
         if number == chunks.len() {
             chunks.push(ChunkUse { chunk, values: Vec::new(), live_bytes: 0 });
         }
         if let Some(ChunkUse { values, live_bytes, .. }) = chunks.get_mut(number) {
-            values.push(value.clone());
+            values.push(index);
             *live_bytes += value.bytes();
         }
     }
@@ -156,8 +153,6 @@ pub struct PlacedValue {
     pub value: ValueHandle,
     /// The value's byte offset in the chunk.
     pub offset: u32,
-    /// Keeps the value in memory while it is being moved out of an old chunk.
-    _moved: Option<LoadedValue>,
 }
 
 #[derive(Clone, Default, Debug)]
@@ -168,11 +163,51 @@ struct UnwrittenChunk {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct ChunkPosition {
+pub(super) struct ChunkPosition {
     /// The index into either the kept chunks or the new chunks.
     chunk: u32,
     is_kept: bool,
     offset: u32,
+}
+
+/// Packs values into new chunks, which are numbered in the order in which they are encoded.
+#[derive(Clone, Default, Debug)]
+pub(super) struct NewChunks {
+    unwritten: VecDeque<UnwrittenChunk>,
+    /// The number of chunks that have been started.
+    count: u32,
+}
+
+impl NewChunks {
+    /// Appends a value to the last unwritten chunk, starting a new chunk if it is full.
+    pub(super) fn append(&mut self, value: ValueHandle) -> ChunkPosition {
+        let bytes = value.bytes() as usize;
+        let has_space = |it: &UnwrittenChunk| {
+            it.end < VALUES_BYTES_TARGET && it.end + bytes + CHECK_BYTES <= CHUNK_BYTES_MAX
+        };
+        let mut chunk = UnwrittenChunk { values: Vec::new(), end: HEAD_BYTES };
+        match self.unwritten.back().is_some_and(has_space) {
+            true => chunk = self.unwritten.pop_back().unwrap_or(chunk),
+            false => self.count += 1,
+        }
+        let offset = chunk.end as u32;
+        chunk.values.push(PlacedValue { value, offset });
+        chunk.end += bytes;
+        self.unwritten.push_back(chunk);
+        ChunkPosition { chunk: self.count - 1, is_kept: false, offset }
+    }
+
+    /// Encodes the next chunk and returns it along with its values, which must be in memory.
+    pub(super) fn encode_next(&mut self) -> Option<(Bytes, Vec<PlacedValue>)> {
+        let UnwrittenChunk { values, end } = self.unwritten.pop_front()?;
+        let mut chunk = ChunkBuilder::with_capacity(VALUES, end + CHECK_BYTES);
+        for PlacedValue { value, .. } in &values {
+            let loaded = value.loaded();
+            base::invariant!(I197, loaded.is_some(), "{value:?} must be in memory to be encoded");
+            loaded.iter().for_each(|it| chunk.bytes.extend_from_slice(it.as_ref()));
+        }
+        Some((chunk.seal(), values))
+    }
 }
 
 /// The location of every large value in a snapshot. It produces the `PLACES` chunks first, followed
@@ -181,7 +216,7 @@ struct ChunkPosition {
 pub struct ValueLayout {
     kept: Vec<Arc<ValueChunk>>,
     positions: IntoIter<ChunkPosition>,
-    unwritten: VecDeque<UnwrittenChunk>,
+    new: NewChunks,
 }
 
 impl ValueLayout {
@@ -189,45 +224,42 @@ impl ValueLayout {
     /// replica.
     #[must_use]
     pub fn whole(values: Vec<ValueHandle>) -> Self {
-        Self::new(values, |_| Err(None))
+        let mut new = NewChunks::default();
+        let positions: Vec<_> = values.into_iter().map(|value| new.append(value)).collect();
+        Self { kept: Vec::new(), positions: positions.into_iter(), new }
     }
 
-    /// Creates the layout for a checkpoint. Values stay in their existing chunks, except for values
-    /// in the `moved` chunks that are currently in memory.
+    /// Creates the layout for a checkpoint that leaves all stored values in their chunks.
     #[must_use]
-    pub fn incremental(values: Vec<ValueHandle>, moved: &[ChunkUse]) -> Self {
-        let mut numbers = ChunkNumbers::default();
-        moved.iter().for_each(|it| _ = numbers.of(&it.chunk));
-        Self::new(values, |value| {
-            let place = value.place().ok_or(None)?;
-            let loaded = numbers.has(&place.chunk).then(|| value.loaded()).flatten();
-            loaded.map_or(Ok(place), |it| Err(Some(it)))
-        })
+    pub fn incremental(values: Vec<ValueHandle>) -> Self {
+        Self::after_moves(values, &BTreeMap::new(), NewChunks::default())
     }
 
-    /// Creates a layout. For each value, `kept_place` returns its location if it stays in an
-    /// existing chunk. Otherwise it returns an error, along with the loaded bytes if they have to
-    /// be held until the value is written.
-    fn new(
+    /// Like [`Self::incremental`], but the values with the indexes in `moved` have already been
+    /// appended to `new`.
+    pub(super) fn after_moves(
         values: Vec<ValueHandle>,
-        kept_place: impl Fn(&ValueHandle) -> Result<ValueLocation, Option<LoadedValue>>,
+        moved: &BTreeMap<usize, ChunkPosition>,
+        mut new: NewChunks,
     ) -> Self {
         let mut numbers = ChunkNumbers::default();
         let mut kept = Vec::new();
-        let mut unwritten = VecDeque::new();
-        let position = |value: ValueHandle| match kept_place(&value) {
-            Ok(ValueLocation { chunk, offset }) => {
-                let number = numbers.of(&chunk);
-                if number == kept.len() {
-                    base::sometimes!(ValuesKept);
-                    kept.push(chunk);
+        let mut positions = Vec::with_capacity(values.len());
+        for (index, value) in values.into_iter().enumerate() {
+            positions.push(match (moved.get(&index), value.place()) {
+                (Some(position), _) => *position,
+                (None, None) => new.append(value),
+                (None, Some(ValueLocation { chunk, offset })) => {
+                    let number = numbers.of(&chunk);
+                    if number == kept.len() {
+                        base::sometimes!(ValuesKept);
+                        kept.push(chunk);
+                    }
+                    ChunkPosition { chunk: number as u32, is_kept: true, offset }
                 }
-                ChunkPosition { chunk: number as u32, is_kept: true, offset }
-            }
-            Err(moved) => append(&mut unwritten, value, moved),
-        };
-        let positions = values.into_iter().map(position).collect::<Vec<_>>().into_iter();
-        Self { kept, positions, unwritten }
+            });
+        }
+        Self { kept, positions: positions.into_iter(), new }
     }
 
     /// Returns the existing chunks that are reused. They are numbered before the new chunks.
@@ -257,7 +289,7 @@ impl ValueLayout {
     #[must_use]
     pub fn needs(&self) -> ValueNeeds {
         let mut needs = ValueNeeds::default();
-        let next = self.unwritten.front().filter(|_| self.positions.len() == 0);
+        let next = self.new.unwritten.front().filter(|_| self.positions.len() == 0);
         next.iter().flat_map(|it| &it.values).for_each(|it| _ = needs.get(&it.value));
         needs
     }
@@ -265,40 +297,13 @@ impl ValueLayout {
     /// Encodes the next value chunk and returns it along with its values, which must be in memory.
     /// Returns `None` after the last chunk.
     pub fn next_values(&mut self) -> Option<(Bytes, Vec<PlacedValue>)> {
-        let UnwrittenChunk { values, end } = self.unwritten.pop_front()?;
-        let mut chunk = ChunkBuilder::with_capacity(VALUES, end + CHECK_BYTES);
-        for PlacedValue { value, .. } in &values {
-            let loaded = value.loaded();
-            base::invariant!(I197, loaded.is_some(), "{value:?} must be in memory to be encoded");
-            loaded.iter().for_each(|it| chunk.bytes.extend_from_slice(it.as_ref()));
-        }
-        Some((chunk.seal(), values))
+        self.new.encode_next()
     }
 
     /// Skips the next value chunk and returns its size.
     pub fn skip_values(&mut self) -> Option<usize> {
-        self.unwritten.pop_front().map(|it| it.end + CHECK_BYTES)
+        self.new.unwritten.pop_front().map(|it| it.end + CHECK_BYTES)
     }
-}
-
-/// Appends a value to the last chunk, starting a new chunk if it is full.
-fn append(
-    chunks: &mut VecDeque<UnwrittenChunk>,
-    value: ValueHandle,
-    moved: Option<LoadedValue>,
-) -> ChunkPosition {
-    let bytes = value.bytes() as usize;
-    let has_space = |it: &mut UnwrittenChunk| {
-        it.end < VALUES_BYTES_TARGET && it.end + bytes + CHECK_BYTES <= CHUNK_BYTES_MAX
-    };
-    let last = chunks.back_mut().is_some_and(has_space).then(|| chunks.pop_back()).flatten();
-    let mut chunk = last.unwrap_or(UnwrittenChunk { values: Vec::new(), end: HEAD_BYTES });
-    let position =
-        ChunkPosition { chunk: chunks.len() as u32, is_kept: false, offset: chunk.end as u32 };
-    chunk.values.push(PlacedValue { value, offset: position.offset, _moved: moved });
-    chunk.end += bytes;
-    chunks.push_back(chunk);
-    position
 }
 
 /// Attaches either a disk location or the actual bytes to each large value of a restored state. All
@@ -330,7 +335,7 @@ impl LayoutRestore {
             let chunk = self.awaited.entry(number).or_default();
             reject_if((offset as usize) < chunk.end.max(HEAD_BYTES), "two values overlap")?;
             chunk.end = value.range_at(offset as u32).end;
-            chunk.values.push(PlacedValue { value, offset: offset as u32, _moved: None });
+            chunk.values.push(PlacedValue { value, offset: offset as u32 });
         }
         Ok(())
     }
@@ -349,15 +354,10 @@ impl LayoutRestore {
 
     /// Copies the values in the next chunk into memory.
     pub(crate) fn add_values(&mut self, chunk: &[u8]) -> Result<(), SnapshotError> {
-        self.next_values(chunk.len())?.iter().try_for_each(
-            |PlacedValue { value, offset, .. }| {
-                let supplied = chunk.get(value.range_at(*offset)).and_then(|it| value.supply(it));
-                reject_if(
-                    supplied.is_none(),
-                    "a value does not match the checksum stored with its key",
-                )
-            },
-        )
+        self.next_values(chunk.len())?.iter().try_for_each(|PlacedValue { value, offset }| {
+            let supplied = chunk.get(value.range_at(*offset)).and_then(|it| value.supply(it));
+            reject_if(supplied.is_none(), "a value does not match the checksum stored with its key")
+        })
     }
 
     /// Registers the next chunk, leaving its values on disk. If `content` is given, the values are
@@ -367,7 +367,7 @@ impl LayoutRestore {
         chunk: &Arc<ValueChunk>,
         content: Option<&[u8]>,
     ) -> Result<(), SnapshotError> {
-        for PlacedValue { value, offset, .. } in self.next_values(chunk.bytes as usize)? {
+        for PlacedValue { value, offset } in self.next_values(chunk.bytes as usize)? {
             let differs = |content: &[u8]| {
                 content.get(value.range_at(offset)).map(super::value::Checksum::of)
                     != Some(value.checksum())
@@ -383,86 +383,5 @@ impl LayoutRestore {
 
     pub(crate) fn finish(&self) -> Result<(), SnapshotError> {
         reject_if(self.unplaced.len() > 0 || !self.awaited.is_empty(), "a value is missing")
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::chunk::value::{Checksum, LoadedBytes};
-    use base::GroupId;
-    use base::checksum::content_id;
-    use base::prng::Prng;
-
-    fn value(number: u64, bytes: usize) -> ValueHandle {
-        let bytes = vec![number as u8; bytes];
-        ValueHandle::new(number.to_le_bytes().into(), Checksum::of(&bytes), &bytes)
-    }
-
-    /// Writes a checkpoint. Returns the number of bytes written to new chunks, and the size of
-    /// every chunk.
-    fn checkpoint(values: &[ValueHandle]) -> (u64, Vec<u64>) {
-        let moved = chunks_to_move(values, u64::MAX);
-        let read = |it: &ValueHandle| {
-            it.load(&vec![it.name()[0]; it.bytes() as usize], &LoadedBytes::default()).unwrap()
-        };
-        let _held: Vec<_> = moved.iter().flat_map(|it| &it.values).map(read).collect();
-        let mut layout = ValueLayout::incremental(values.to_vec(), &moved);
-        let mut sizes: Vec<u64> = layout.kept().iter().map(|it| it.bytes.into()).collect();
-        let mut written = 0;
-        while let Some((content, placed)) = layout.next_values() {
-            let chunk = Arc::new(ValueChunk::new(
-                GroupId::DEFAULT,
-                content_id(&content[..64]),
-                content.len() as u32,
-            ));
-            for PlacedValue { value, offset, .. } in placed {
-                assert_eq!(Checksum::of(&content[value.range_at(offset)]), value.checksum());
-                drop(value.store_at(ValueLocation { chunk: Arc::clone(&chunk), offset }));
-            }
-            written += content.len() as u64;
-            sizes.push(content.len() as u64);
-        }
-        (written, sizes)
-    }
-
-    #[test]
-    fn random_updates_leave_bounded_garbage_and_write_each_value_about_twice() {
-        const BYTES: usize = 32 << 10;
-        let mut prng = Prng::new(1);
-        let mut values: Vec<_> = (0..640).map(|it| value(it, BYTES)).collect();
-        let live = (values.len() * BYTES) as u64;
-        checkpoint(&values);
-        assert_eq!(checkpoint(&values).0, 0, "nothing has changed");
-        let mut written = 0;
-        for _ in 0..40 {
-            (0..64).for_each(|it| values[prng.below(640) as usize] = value(it, BYTES));
-            let (new, sizes) = checkpoint(&values);
-            written += new;
-            assert!(sizes.iter().sum::<u64>() <= live * 3 / 2 + 4096);
-        }
-        assert!(written <= 2 * 40 * 64 * BYTES as u64, "{written}");
-    }
-
-    #[test]
-    fn the_small_chunks_of_many_checkpoints_are_merged() {
-        let mut values = Vec::new();
-        for number in 0..100 {
-            values.push(value(number, 100));
-            assert!(checkpoint(&values).1.len() <= SMALL_CHUNKS_MAX + 1);
-        }
-    }
-
-    #[test]
-    fn a_value_that_cannot_be_read_keeps_its_damaged_chunk_and_the_others_move() {
-        let values = [value(1, 100), value(2, 100)];
-        checkpoint(&values);
-        values[0].place().unwrap().chunk.request_move();
-        let moved = chunks_to_move(&values, 0);
-        let _held = values[1].load(&[2; 100], &LoadedBytes::default());
-        let mut layout = ValueLayout::incremental(values.to_vec(), &moved);
-        assert_eq!(layout.kept().len(), 1);
-        let (_, placed) = layout.next_values().unwrap();
-        assert!(matches!(&placed[..], [only] if only.value.is_shared(&values[1])));
     }
 }

@@ -19,6 +19,7 @@
 
 mod error;
 pub mod layout;
+pub mod moves;
 
 pub mod value;
 

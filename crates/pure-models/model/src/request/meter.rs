@@ -122,7 +122,7 @@ impl Meter {
 
     /// Returns true if a read should stop so that it can be restarted on another thread. Its
     /// response must then be discarded. Response bytes do not count towards this limit, because
-    /// they are shared with the state rather than copied.
+    /// they are usually shared with the state. A read that copies them must also charge for that.
     #[must_use]
     pub const fn is_interrupted(&self) -> bool {
         matches!(self.interrupt_after, Some(most) if self.work - self.response_bytes > most)

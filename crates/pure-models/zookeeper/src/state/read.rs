@@ -5,10 +5,10 @@ use super::znodes::Znode;
 use super::{Data, NO_OWNER};
 use crate::acl::permission::{ADMIN, READ, WRITE};
 use crate::acl::{self, Acl, Identity, Scheme};
+use crate::names::Names;
 use crate::request::{Attachment, Query, Read, WatchKind};
 use crate::response::{Code, Event, OUTCOME_COST, Outcome, Response};
 use alloc::vec::Vec;
-use bytes::Bytes;
 use model::{Exceeded, Meter};
 
 impl From<Exceeded> for Code {
@@ -88,7 +88,7 @@ impl Data {
             }
             Read::Children { path, .. } => {
                 let stat = znode(READ)?.stat;
-                let names = self.znodes.children(path).map(|it| it.path.name());
+                let names = self.znodes.children(path).map(|it| it.path.parts().1);
                 Outcome::Children { names: list(names, b"", meter)?, stat }
             }
             Read::ChildPage { path, from } => self.child_page(path, from, caller, meter)?,
@@ -104,7 +104,7 @@ impl Data {
                 Outcome::Count { count: self.znodes.below(path).0 }
             }
             Read::Ephemerals { prefix } => {
-                let all = self.znodes.ephemerals_of(session).map(|it| it.bytes().clone());
+                let all = self.znodes.ephemerals_of(session).map(|it| it.bytes().as_ref());
                 Outcome::Paths { paths: list(all, prefix, meter)? }
             }
             Read::Watch { path, kind, since } => match missed(znode(READ), *kind, *since) {
@@ -134,15 +134,19 @@ fn missed(znode: Result<&Znode, Code>, kind: WatchKind, since: i64) -> Option<Ev
 }
 
 /// Collects the names with the given prefix. Fails if they exceed the response size limit.
-fn list(
-    names: impl Iterator<Item = Bytes>,
+fn list<'a>(
+    names: impl Iterator<Item = &'a [u8]>,
     prefix: &[u8],
     meter: &mut Meter,
-) -> Result<Vec<Bytes>, Exceeded> {
-    let mut listed = Vec::new();
-    for name in names.take(meter.visits_to_interrupt()) {
-        meter.visit(0);
-        if name.starts_with(prefix) {
+) -> Result<Names, Exceeded> {
+    let mut listed = Names::default();
+    for name in names {
+        meter.visit(name.len());
+        if meter.is_interrupted() {
+            break;
+        }
+        // Comparing with an empty slice is very slow on some processors, because its address is invalid.
+        if prefix.is_empty() || name.starts_with(prefix) {
             meter.respond(4 + name.len() as u64)?;
             listed.push(name);
         }

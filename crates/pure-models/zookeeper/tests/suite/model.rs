@@ -8,7 +8,6 @@
 )]
 
 use base::KeyspaceId;
-use bytes::Bytes;
 use model::Version;
 use model::contract::{Change as _, Command as _, DataModel};
 use model::machine::snapshot::{Frozen, Restore};
@@ -152,7 +151,22 @@ fn failed_multi_changes_nothing_and_only_creates_advance_sequence_numbers() {
     else {
         panic!()
     };
-    assert_eq!((names, stat.cversion, stat.pzxid), (vec![Bytes::from("n-0000000001")], 3, 3));
+    assert_eq!((names, stat.cversion, stat.pzxid), (["n-0000000001"].iter().collect(), 3, 3));
+}
+
+/// Names are copied into the response, so even a short list can be too expensive for the event loop.
+#[test]
+fn a_list_of_a_few_long_names_is_interrupted() {
+    let mut tree = Tree::new();
+    tree.write(vec![create("/q")]);
+    for number in 0..20 {
+        tree.write(vec![create(&format!("/q/{number:010000}"))]);
+    }
+    let mut meter = tree.machine.meter();
+    meter.interrupt_after = Some(base::limits::READ_WORK_INLINE);
+    let query = tree.query(Read::Children { path: "/q".into(), watch: false });
+    tree.machine.evaluate(&query, &mut meter);
+    assert!(meter.is_interrupted());
 }
 
 #[test]

@@ -3,4 +3,5 @@
 
 pub(crate) mod keepalives;
 pub(crate) mod pings;
+pub(crate) mod repoll;
 pub(crate) mod send;

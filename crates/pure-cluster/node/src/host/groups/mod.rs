@@ -17,6 +17,7 @@ use crate::event::Served;
 use crate::peer::connectivity::Connectivity;
 use crate::peer::heartbeat::Activity;
 use crate::replica::Replica;
+use crate::request::response::ReplicaMemory;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -193,6 +194,21 @@ impl Groups {
     /// Returns the memory used by all log backlogs, in bytes.
     pub(crate) fn backlog_bytes(&self) -> usize {
         self.iter().map(|(_, it)| it.log.protocol().backlog_bytes()).sum()
+    }
+
+    /// Estimates the memory used by all replicas, apart from the state of the metadata group.
+    pub(crate) fn memory(&self) -> ReplicaMemory {
+        let mut memory = ReplicaMemory::default();
+        for (_, replica) in self.iter() {
+            let machine = replica.machine();
+            let live = machine.live_size().small;
+            memory.data += live;
+            memory.history += machine.size().small.saturating_sub(live);
+            let logged = replica.checkpoints.stored.unsaved_value_bytes();
+            memory.unsaved_values += machine.large_values().bytes.min(logged);
+            memory.log += replica.log.protocol().held_bytes() as u64;
+        }
+        memory
     }
 
     /// Returns true if the metadata shows that a shard was deleted.

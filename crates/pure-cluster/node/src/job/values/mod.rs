@@ -16,4 +16,4 @@ pub(crate) use check::{CheckedChunk, ChunkCheck};
 pub(crate) use chunks::{Copies, ValueChunks, listed};
 pub use read::read_values;
 pub(crate) use read::{ReadValue, ValueReads};
-pub(crate) use write::{StoredValues, ValueContext, ValueWriter};
+pub(crate) use write::{StoredValues, ValueContext, ValueStep, ValueWriter};

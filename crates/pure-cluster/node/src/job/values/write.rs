@@ -21,8 +21,9 @@ use bytes::Bytes;
 use journal::checkpoint::{Chunk, ChunkFile, ValueFiles, group_of_values};
 use journal::disk::DiskOp;
 use model::chunk::layout::{
-    ChunkUse, PlacedValue, ValueLayout, chunks_to_move, request_defragmentation, sparse_chunks,
+    PlacedValue, ValueLayout, chunks_to_move, request_defragmentation, sparse_chunks,
 };
+use model::chunk::moves::ValueMoves;
 use model::value::{LoadedBytes, LoadedValue, ValueChunk, ValueHandle, ValueLocation};
 
 /// The information that a checkpoint job needs about its replica's large values.
@@ -82,8 +83,23 @@ pub(crate) struct ValueWriter {
 #[derive(Clone, Debug)]
 enum WriterStage {
     NotBegun,
-    Reading { values: Vec<ValueHandle>, moved: Vec<ChunkUse>, reads: Box<ValueReads> },
+    /// Moving existing values. Each batch is read first, and then written.
+    Moving {
+        moves: Box<ValueMoves>,
+        reads: Option<Box<ValueReads>>,
+    },
+    /// Writing the locations of all values, and then the new values.
     Writing(ValueLayout),
+}
+
+/// The next step in storing the values.
+pub(crate) enum ValueStep {
+    /// Reads values that are being moved. The result goes to [`ValueWriter::on_read`].
+    Read(DiskOp),
+    /// Writes a copy of a new value chunk.
+    Write(DiskOp),
+    /// A chunk of value locations, which is stored in the slot like a state chunk.
+    Places(Bytes),
 }
 
 impl ValueWriter {
@@ -112,9 +128,10 @@ impl ValueWriter {
             self.result.has_more_to_move = !moved.is_empty();
             moved.clear();
         }
-        let wanted = moved.iter().flat_map(|it| &it.values).cloned();
-        let reads = ValueReads::new(self.context.files.clone(), LoadedBytes::default(), wanted);
-        self.stage = WriterStage::Reading { values, moved, reads: Box::new(reads) };
+        // The other checkpoint still lists the moved chunks, and a restart may use that checkpoint.
+        self.result.has_more_to_move |= moved.iter().any(|it| it.chunk.must_move());
+        let moves = Box::new(ValueMoves::new(values, moved));
+        self.stage = WriterStage::Moving { moves, reads: None };
     }
 
     /// Returns true if either checkpoint lists a chunk that contains none of these values.
@@ -124,65 +141,88 @@ impl ValueWriter {
         of_own_slot.iter().chain(&self.context.of_others).any(|chunk| !live.contains(chunk))
     }
 
-    /// Returns the next read for values that are being moved. Once all reads are done, assigns a
-    /// location to every value and returns `None`.
-    pub(crate) fn next_read(&mut self) -> Option<DiskOp> {
-        if let WriterStage::Reading { reads, .. } = &mut self.stage
-            && let Some(op) = reads.next()
-        {
-            return Some(op);
+    /// Returns the next step, or `None` once all values have been written.
+    pub(crate) fn next_step(&mut self) -> Option<ValueStep> {
+        loop {
+            if let Some((file, plain)) = self.unwritten.pop() {
+                return Some(ValueStep::Write(file.write(&plain)));
+            }
+            match &mut self.stage {
+                WriterStage::NotBegun => return None,
+                WriterStage::Moving { moves, reads } => {
+                    if let Some(op) = reads.as_mut().and_then(|it| it.next()) {
+                        return Some(ValueStep::Read(op));
+                    }
+                    if let Some(finished) = reads.take() {
+                        self.result.unreadable.extend(moves.on_batch_read());
+                        // Until now, only the finished reads have kept the values in memory.
+                        drop(finished);
+                    }
+                    if let Some((plain, values)) = moves.next_values() {
+                        self.add_chunk(&plain, values);
+                    } else if let Some(batch) = moves.next_batch() {
+                        let files = self.context.files.clone();
+                        let new = ValueReads::new(files, LoadedBytes::default(), batch.into_iter());
+                        *reads = Some(Box::new(new));
+                    } else {
+                        self.end_moves();
+                    }
+                }
+                WriterStage::Writing(layout) => {
+                    if let Some(plain) = layout.next_places() {
+                        return Some(ValueStep::Places(plain));
+                    }
+                    let (plain, values) = layout.next_values()?;
+                    self.add_chunk(&plain, values);
+                }
+            }
         }
-        if let WriterStage::Reading { values, moved, reads } =
-            core::mem::replace(&mut self.stage, WriterStage::NotBegun)
-        {
-            let _held = reads.finish();
-            let wanted =
-                moved.iter().flat_map(|it| &it.values).inspect(|_| base::sometimes!(ValuesMoved));
-            self.result.unreadable = wanted.filter(|it| it.loaded().is_none()).cloned().collect();
-            let layout = ValueLayout::incremental(values, &moved);
-            // Include the moved chunks. The other checkpoint still lists them, and a restart may
-            // use that checkpoint.
-            let mut chunks = layout.kept().iter().chain(moved.iter().map(|it| &it.chunk));
-            self.result.has_more_to_move |= chunks.any(|it| it.must_move());
-            self.stage = WriterStage::Writing(layout);
-        }
-        None
+    }
+
+    /// Queues the copies of a new value chunk for writing.
+    fn add_chunk(&mut self, plain: &Bytes, values: Vec<PlacedValue>) {
+        let chunk = Chunk::of(plain);
+        let files = self.context.files.current(self.context.group, chunk);
+        let files = files.take(self.context.copies.count());
+        self.unwritten.extend(files.map(|file| (file, plain.clone())));
+        self.written.push((chunk, values));
+    }
+
+    /// Stops moving values, and assigns a location to every value.
+    fn end_moves(&mut self) {
+        self.stage = match core::mem::replace(&mut self.stage, WriterStage::NotBegun) {
+            WriterStage::Moving { moves, .. } => {
+                let layout = moves.finish();
+                self.result.has_more_to_move |= layout.kept().iter().any(|it| it.must_move());
+                WriterStage::Writing(layout)
+            }
+            other => other,
+        };
     }
 
     pub(crate) fn on_read(&mut self, bytes: Bytes) {
-        if let WriterStage::Reading { reads, .. } = &mut self.stage {
+        if let WriterStage::Moving { reads: Some(reads), .. } = &mut self.stage {
             reads.on_read(bytes);
         }
     }
 
-    /// Returns true once every value has been assigned a location.
-    pub(crate) const fn is_writing(&self) -> bool {
-        matches!(self.stage, WriterStage::Writing(_))
+    /// Returns true once [`Self::begin`] has been called.
+    pub(crate) const fn has_begun(&self) -> bool {
+        !matches!(self.stage, WriterStage::NotBegun)
     }
 
-    /// Returns the next chunk of value locations, which is stored in the slot like a state chunk.
-    pub(crate) fn next_places(&mut self) -> Option<Bytes> {
-        if let WriterStage::Writing(layout) = &mut self.stage { layout.next_places() } else { None }
-    }
-
-    /// Returns the next write of a new value chunk, or `None` when all have been written.
-    pub(crate) fn next_write(&mut self) -> Option<DiskOp> {
-        if self.unwritten.is_empty()
-            && let WriterStage::Writing(layout) = &mut self.stage
-        {
-            let (plain, values) = layout.next_values()?;
-            let chunk = Chunk::of(&plain);
-            let files = self.context.files.current(self.context.group, chunk);
-            let files = files.take(self.context.copies.count());
-            self.unwritten.extend(files.map(|file| (file, plain.clone())));
-            self.written.push((chunk, values));
-        }
-        self.unwritten.pop().map(|(file, plain)| file.write(&plain))
+    /// Gives up on a checkpoint that has failed. Returns the size of the value locations that it has
+    /// not written, in bytes.
+    pub(crate) fn abandon(&mut self) -> u64 {
+        self.end_moves();
+        let WriterStage::Writing(layout) = &mut self.stage else { return 0 };
+        core::iter::from_fn(|| layout.next_places()).map(|plain| plain.len() as u64).sum()
     }
 
     /// Returns the value chunks to list in the manifest.
     pub(crate) fn listed(&self) -> Vec<Chunk> {
-        base::invariant!(I222, self.is_writing() && self.unwritten.is_empty());
+        base::invariant!(I222, matches!(self.stage, WriterStage::Writing(_)));
+        base::invariant!(I222, self.unwritten.is_empty());
         let kept = if let WriterStage::Writing(layout) = &self.stage { layout.kept() } else { &[] };
         kept.iter()
             .map(|it| listed(it))
@@ -197,7 +237,7 @@ impl ValueWriter {
         self.stage = WriterStage::NotBegun;
         for (chunk, values) in self.written.drain(..) {
             let chunk = self.result.chunks.add(self.context.group, chunk);
-            for PlacedValue { value, offset, .. } in values {
+            for PlacedValue { value, offset } in values {
                 self.result
                     .saved
                     .extend(value.store_at(ValueLocation { chunk: Arc::clone(&chunk), offset }));

@@ -65,6 +65,7 @@ variants!(PeerMessage {
     48 => ValueResponse { name, value: Rest },
     49 => Progress(progress),
     50 => Headroom(headroom: InFrame),
+    51 => Passive { is_passive: Flag },
 });
 
 variants!(NotProposed {

@@ -181,6 +181,12 @@ pub(crate) enum PeerMessage {
     Progress(Progress),
     /// The sender's spare capacity for background work, sent with each heartbeat.
     Headroom(Headroom),
+    /// Declares or withdraws that the sender has no clients, so that its commit notices may be
+    /// deferred (see [`crate::peer::outgoing::deferred`]).
+    Passive {
+        /// False for a withdrawal.
+        is_passive: bool,
+    },
     /// Requests the receiver's log position. Sent by a node that is repairing its log.
     PositionQuery {
         /// Matches the response to this query.

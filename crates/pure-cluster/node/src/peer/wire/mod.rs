@@ -254,7 +254,7 @@ mod tests {
 
     /// Covers the messages that are missing from the golden file.
     #[test]
-    fn response_part_and_headroom_encodings_are_unchanged() {
+    fn newer_message_encodings_are_unchanged() {
         use base::codec::{decode, encode};
         use placement::sizing::{CopySize, Headroom, LogSpace};
         let call_id = CallId { process: 1, number: 2 };
@@ -272,6 +272,7 @@ mod tests {
             ),
             (PeerMessage::ResponsePartRequest { call_id, part }, [&[33], &ids[..], &[4]].concat()),
             (PeerMessage::Headroom(headroom), vec![50, 5, 6, 3, 7]),
+            (PeerMessage::Passive { is_passive: true }, vec![51, 1]),
         ] {
             assert_eq!(encode(&message), bytes);
             assert_eq!(decode(&bytes.into()), Ok(message));

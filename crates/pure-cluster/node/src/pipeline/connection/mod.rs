@@ -128,6 +128,10 @@ struct EventPause {
 }
 
 impl Clients {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
     pub(crate) fn on_input(&mut self, cx: &mut Context<'_>, id: ConnectionId, input: ClientInput) {
         if let ClientInput::Open(keyspace) = input {
             self.all.insert(id, Client::new(keyspace, cx.now));

@@ -261,6 +261,10 @@ impl WatchTable {
         self.relays.get(group).is_some()
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
     /// Adds the relayed watches to the node's statistics.
     pub(crate) fn count(&self, queues: &mut Queues) {
         self.relays.count(queues);

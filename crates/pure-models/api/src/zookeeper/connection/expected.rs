@@ -8,10 +8,6 @@ use bytes::Bytes;
 use model::{BadRequest, Forbidden, RequestError, Unavailable};
 use zookeeper::{Code, Outcome};
 
-/// The [accounted size](base::limits#accounted-sizes) of a name in a list, in bytes.
-const NAME_COST: usize = 32;
-base::assert_cost!(Bytes, NAME_COST);
-
 /// The kind of reply that a step expects.
 #[derive(Debug)]
 pub(super) enum Expected {
@@ -56,14 +52,13 @@ pub struct ClientReply {
 }
 
 impl ClientReply {
-    /// Returns the memory used by the reply's lists. This excludes the names themselves, which are
-    /// shared with the state.
+    /// Returns the memory used by the reply's lists, in bytes.
     #[must_use]
     pub fn list_bytes(&self) -> usize {
         let mut bytes = 0;
         for outcome in &self.outcomes {
             if let Outcome::Children { names, .. } | Outcome::Paths { paths: names } = outcome {
-                bytes += names.len() * NAME_COST;
+                bytes += names.allocated_bytes();
             }
         }
         bytes

@@ -35,7 +35,7 @@ impl Replica {
     fn store_values(&mut self) {
         let mut frozen = Frozen::of(&self.machine);
         while frozen.next_state_chunk().is_some() {}
-        let mut layout = ValueLayout::incremental(frozen.take_values(), &[]);
+        let mut layout = ValueLayout::incremental(frozen.take_values());
         while let Some((plain, values)) = layout.next_values() {
             let chunk =
                 Arc::new(ValueChunk::new(GroupId::DEFAULT, content_id(&plain), plain.len() as u32));

@@ -112,7 +112,7 @@ pub(crate) fn reply(reply: &Reply) -> String {
 
 /// Describes the result of one operation or read.
 pub(crate) fn outcome(outcome: &Outcome) -> String {
-    let names = |all: &[Bytes]| list(all.iter().map(|it| it.escape_ascii()));
+    let names = |all: &zookeeper::Names| list(all.iter().map(<[u8]>::escape_ascii));
     match outcome {
         Outcome::Done => "ok".to_owned(),
         Outcome::Failed { code } => format!("error {}", code.name()),

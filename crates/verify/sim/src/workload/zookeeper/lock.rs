@@ -5,7 +5,6 @@
 use super::requests::create;
 use crate::check::zookeeper::{LockHold, Requested};
 use base::Time;
-use bytes::Bytes;
 use zookeeper::{Code, Mode, Op, Outcome, Path, Read};
 
 const PARENT: &str = "/lock";
@@ -120,7 +119,7 @@ impl LockRecipe {
 
 /// Returns a session's next stage, given the znode names of all contenders. Each name consists of a
 /// session ID, a hyphen and a sequence number.
-fn rank(names: &[Bytes], session: i64, now: Time) -> Stage {
+fn rank(names: &zookeeper::Names, session: i64, now: Time) -> Stage {
     let names = names.iter().filter_map(|it| str::from_utf8(it).ok()?.split_once('-'));
     let mut queue: Vec<(&str, &str)> = names.collect();
     queue.sort_by_key(|(_, number)| *number);

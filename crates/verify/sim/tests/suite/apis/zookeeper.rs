@@ -45,7 +45,7 @@ fn stat(zxid: u64) -> Stat {
 }
 
 fn children(zxid: u64, count: usize) -> Call {
-    let names = [FIRST, SECOND].into_iter().take(count).map(|it| it.split_at(3).1.into()).collect();
+    let names = [FIRST, SECOND].into_iter().take(count).map(|it| it.split_at(3).1).collect();
     let read = Read::Children { path: "/q".into(), watch: true };
     let count = count as i32;
     let stat = Stat {

@@ -8,7 +8,13 @@
 //! Urgent messages, log entries and checkpoints use separate connections, so a heartbeat never
 //! queues behind a large transfer.
 
+pub(crate) mod deferred;
+mod sender;
+
+pub(crate) use sender::Sender;
+
 use crate::event::{Action, Class};
+use crate::peer::outgoing::deferred::DeferredNotices;
 use crate::peer::wire;
 use crate::peer::wire::{GroupMessage, PeerMessage};
 use alloc::collections::VecDeque;
@@ -16,7 +22,7 @@ use alloc::vec::Vec;
 use base::limits::{
     ENTRY_BYTES_MAX, FORWARDED_BYTES_MAX, FRAME_BYTES_MAX, PROTOCOL_MESSAGE_BYTES_MAX,
 };
-use base::{Era, GroupId, Incarnation, Lsn, NodeId, sometimes};
+use base::{Lsn, NodeId, Time, sometimes};
 use consensus::contract::Parcel;
 
 /// The size at which a frame is closed. It leaves enough space for the largest possible message. It
@@ -32,23 +38,13 @@ const _: () = assert!(
     "a frame must have space for one more request"
 );
 
-/// Identifies the sending replica in every message.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Sender {
-    /// The replica's group.
-    pub(crate) group: GroupId,
-    /// The replica's current era.
-    pub(crate) era: Era,
-    /// The incarnation of the replica's disk.
-    pub(crate) incarnation: Incarnation,
-}
-
 /// Messages that are waiting for a log sync, and frames that have not been sent yet.
 #[derive(Debug, Default)]
 pub(crate) struct Outgoing {
     /// Messages that are waiting for a log sync, in LSN order within each group. None can be sent
     /// early, because [`Parcel::release`] is the only way to access its contents (I71).
     waiting: VecDeque<(Sender, Parcel)>,
+    pub(crate) deferred: DeferredNotices,
     /// The open frames, sorted by peer and connection class.
     frames: Vec<Frame>,
     full: Vec<Frame>,
@@ -64,7 +60,11 @@ impl Outgoing {
     /// Sends a message as soon as the log write that it depends on is durable.
     pub(crate) fn send_when_durable(&mut self, sender: Sender, parcel: Parcel, durable: Lsn) {
         match parcel.release(durable) {
-            Ok((to, message)) => self.send(sender, to, PeerMessage::ProtocolMessage(message)),
+            Ok((to, message)) => {
+                if let Some(message) = self.deferred.filter(sender, to, message) {
+                    self.send(sender, to, PeerMessage::ProtocolMessage(message));
+                }
+            }
             Err(parcel) => {
                 sometimes!(MessageGated);
                 self.waiting.push_back((sender, parcel));
@@ -72,9 +72,9 @@ impl Outgoing {
         }
     }
 
-    /// Returns the number of messages that are waiting for a log sync.
+    /// Returns the number of messages that are waiting for a log sync, or have been deferred.
     pub(crate) fn waiting(&self) -> usize {
-        self.waiting.len()
+        self.waiting.len() + self.deferred.count()
     }
 
     /// Appends a message to the open frame for `to`, choosing the connection class by message type.
@@ -99,6 +99,7 @@ impl Outgoing {
             | PeerMessage::LivenessResponse { .. }
             | PeerMessage::Stamp(_)
             | PeerMessage::Headroom(_)
+            | PeerMessage::Passive { .. }
             | PeerMessage::Progress(_) => Class::Urgent,
             PeerMessage::PositionQuery { .. }
             | PeerMessage::PositionResponse(_)
@@ -165,8 +166,11 @@ impl Outgoing {
         }
     }
 
-    /// Closes and sends all frames.
-    pub(crate) fn flush(&mut self, out: &mut Vec<Action>) {
+    /// Closes and sends all frames, including any deferred commit notices that are due.
+    pub(crate) fn flush(&mut self, now: Time, out: &mut Vec<Action>) {
+        for ((_, to), (sender, message)) in self.deferred.take_due(now) {
+            self.send(sender, to, PeerMessage::ProtocolMessage(message));
+        }
         let all = self.full.drain(..).chain(self.frames.drain(..));
         out.extend(all.map(|(to, class, frame)| Action::Send { to, class, frame: frame.into() }));
     }
@@ -175,6 +179,7 @@ impl Outgoing {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use base::{Era, GroupId, Incarnation};
 
     #[test]
     fn small_messages_share_a_frame_and_large_ones_do_not() {
@@ -187,7 +192,7 @@ mod tests {
                 outgoing.send(sender, NodeId(2), message);
             }
             let mut actions = Vec::new();
-            outgoing.flush(&mut actions);
+            outgoing.flush(Time::ZERO, &mut actions);
             actions.len()
         };
         assert_eq!(frames(10_000), 1);

@@ -2,7 +2,7 @@
 //! per key.
 
 use super::call::Call;
-use super::closed::send_all;
+use super::closed::{STARTING_MAX, send_all};
 use super::connection::{Connection, join};
 use super::http;
 use super::window::{Window, set_up};
@@ -18,10 +18,6 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use xtask::Result;
-
-/// The maximum number of queries to start at a time, so that the servers have no backlog when the
-/// run begins.
-const STARTING_MAX: u64 = 60;
 
 /// State shared by the writers and the blocking queries.
 struct Run {

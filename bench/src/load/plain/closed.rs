@@ -23,6 +23,9 @@ use xtask::Result;
 
 /// The first of the key numbers that no workload writes.
 const FIRST_UNWRITTEN: u64 = 70_000_000;
+/// The maximum number of blocking queries to start at a time, so that the servers have no backlog
+/// when the run begins.
+pub(super) const STARTING_MAX: u64 = 60;
 /// How long to wait before assuming that a blocking query was accepted.
 const REJECTION_WAIT: Duration = Duration::from_millis(500);
 
@@ -47,11 +50,31 @@ pub(crate) fn measure(plan: &Plan, call: &Call) -> Result<Report> {
                     (now < window.end).then_some(key)
                 };
                 let record = |sent, now| window.record(sent, now);
-                drive(&mut connection, &call, depth, next_key, record).await
+                drive(&mut connection, &call, depth, next_key, record).await?;
+                Ok(connection)
             });
         }
-        window.measure(plan, join(tasks)).await
+        let mut finished = Vec::new();
+        let load = async { join(tasks).await.map(|connections| finished = connections) };
+        let report = window.measure(plan, load).await?;
+        if let Transport::Session(..) = call.transport {
+            set_up(close_sessions(finished)).await?;
+        }
+        Ok(report)
     })
+}
+
+/// Ends ZooKeeper sessions, which would otherwise accumulate over the runs of a benchmark.
+async fn close_sessions(mut connections: Vec<Connection>) -> Result {
+    let close = zookeeper::close_session();
+    for connection in &mut connections {
+        connection.send(&close, 0).await?;
+    }
+    for connection in &mut connections {
+        // The server may close the connection without a response.
+        let _ = connection.receive(&close).await;
+    }
+    Ok(())
 }
 
 /// Opens the plan's idle watches. ZooKeeper sessions hold them on their own connections. Consul needs a
@@ -78,6 +101,12 @@ async fn open_idle_watches(
                 Connection::open_many(&plan.endpoints, plan.idle_watches, &query).await?;
             for (key, connection) in (FIRST_UNWRITTEN..).zip(&mut queries) {
                 connection.send(&query, key).await?;
+                // Let the server catch up now and then, since it would reject a burst of queries.
+                if key.is_multiple_of(STARTING_MAX)
+                    && let Some(first) = connections.first_mut()
+                {
+                    first.call(call, 0).await?;
+                }
             }
             // A server that has reached its limit rejects the last query.
             if let Some(last) = queries.last_mut()

@@ -12,6 +12,7 @@ pub(crate) const BATCH: u64 = 100;
 /// The znode whose children are listed by [`children`].
 pub(crate) const PARENT: &str = "/k00000000";
 
+const CLOSE_SESSION: i32 = -11;
 const CREATE: i32 = 1;
 const GET_DATA: i32 = 4;
 const SET_DATA: i32 = 5;
@@ -98,6 +99,11 @@ pub(crate) fn forbid_reading(key: u64) -> Call {
         (0..32).flat_map(|number| entry(READ, "ip", &format!("10.{number}.0.0/16"))).collect();
     let acl = [int(33), entry(ALL_PERMISSIONS & !READ, "world", "anyone"), readers].concat();
     fixed(SET_ACL, &[buffer(&path_of(key)), acl, int(ANY_VERSION)].concat())
+}
+
+/// Builds a request that ends the connection's session.
+pub(crate) fn close_session() -> Call {
+    fixed(CLOSE_SESSION, &[])
 }
 
 /// Builds a request that adds a persistent watch.

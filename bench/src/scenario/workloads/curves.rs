@@ -6,13 +6,12 @@
 
 use super::flags::Flags;
 use super::side::Side;
-use super::suite::{Start, Suite};
+use super::suite::Workload;
 use super::{etcd, plot, zookeeper};
 use crate::harness::results::rotated;
 use crate::harness::sample::{Comparison, Sample, Section, count};
 use crate::harness::setup::{Setup, work_dir};
 use crate::harness::table;
-use crate::load::stats::timing::Timing;
 use std::path::PathBuf;
 use xtask::Result;
 
@@ -22,20 +21,6 @@ const CONDITIONS: [&str; 2] = [
     "etcd clients share 16 connections, and get is linearizable. ZooKeeper clients have a session \
      each, and getData is a local read.",
 ];
-
-/// A workload that is measured with each number of clients.
-pub(super) struct Workload {
-    pub(super) name: &'static str,
-    /// Performs one run with the given `bench load` flags.
-    pub(super) measure: fn(&Flags, &Side, &str) -> Result<Timing>,
-}
-
-/// The curves that compare Trimaran with one other system.
-pub(super) struct Curves {
-    pub(super) suite: &'static Suite,
-    pub(super) start: Start,
-    pub(super) workloads: [Workload; 2],
-}
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -62,7 +47,7 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
         if !args.peers.iter().any(|it| it == curves.suite.name) {
             continue;
         }
-        let peer = flags.peer_name(setup, curves.suite)?;
+        let peer = curves.suite.peer_name(setup, flags)?;
         let mut sides = [None, None];
         for subject in flags.subjects() {
             let side = (curves.start)(setup, flags, flags.build(subject))?;

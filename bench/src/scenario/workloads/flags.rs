@@ -1,9 +1,8 @@
 //! The flags of `bench workloads` and `bench curves`, and the load plans derived from them.
 
 use super::side::Side;
-use super::suite::Suite;
 use crate::harness::cluster::System;
-use crate::harness::setup::{LoadFlags, Setup, Subject};
+use crate::harness::setup::{LoadFlags, Subject};
 use crate::load::plan::{Plan, To};
 use crate::load::stats::report::machine;
 use clap::value_parser;
@@ -97,14 +96,6 @@ impl Flags {
     /// Consul.
     pub(super) fn build(&self, subject: Subject) -> Option<System<'_>> {
         subject.pick([Some(System::Trimaran), self.baseline.as_deref().map(System::Baseline)])
-    }
-
-    /// Returns the display name of the system that Trimaran is compared with.
-    pub(super) fn peer_name(&self, setup: &Setup, suite: &Suite) -> Result<String> {
-        match self.baseline {
-            Some(_) => Ok(format!("baseline ({} API)", suite.name)),
-            None => (suite.peer)(setup),
-        }
     }
 
     /// Returns the lines that state the setup, machine, date and command line of a measurement.

@@ -27,11 +27,13 @@ use suite::{Clusters, Row, Stage, Suite};
 use xtask::Result;
 
 const SUITES: [&Suite; 3] = [&etcd::SUITE, &zookeeper::SUITE, &consul::SUITE];
+/// This workload needs tens of gigabytes of disk space, so it only runs if it is named.
+const ONLY_BY_NAME: &str = "large-store";
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Workloads to run. Use etcd, zookeeper or consul to select all workloads for that system
-    /// [default: all]
+    /// [default: all except large-store]
     #[arg(value_parser = names())]
     rows: Vec<String>,
     /// Output path for the chart [default: target/bench/workloads.svg]
@@ -48,7 +50,8 @@ fn names() -> PossibleValuesParser {
 
 impl Args {
     fn wants(&self, suite: &Suite, (name, _): &Row) -> bool {
-        self.rows.is_empty() || self.rows.iter().any(|it| it == name || it == suite.name)
+        let is_named = |wanted: &str| self.rows.iter().any(|it| it == wanted);
+        is_named(name) || *name != ONLY_BY_NAME && (self.rows.is_empty() || is_named(suite.name))
     }
 
     fn count_rows(&self, suite: &Suite) -> usize {
@@ -94,7 +97,7 @@ impl Runner<'_> {
     /// Runs the selected workloads in a suite, printing each result as it completes. A failed
     /// workload does not stop the remaining ones.
     fn measure_suite(&mut self, suite: &Suite) -> Result<Section> {
-        let peer = self.args.flags.peer_name(self.setup, suite)?;
+        let peer = suite.peer_name(self.setup, &self.args.flags)?;
         println!("{}", table::header(&peer));
         let mut rows = Vec::new();
         for stage in suite.stages {

@@ -75,7 +75,8 @@ fn draw_plot(points: &[u64], values: &[Medians], [x, top]: [f64; 2], width: f64)
     let max = values.iter().flat_map(|it| [it.ours, it.theirs]).fold(0.0, f64::max);
     let is_rate = values.iter().all(|it| it.unit == Unit::PerSecond);
     let axis = if is_rate { Axis::linear(max) } else { Axis::logarithmic(max) };
-    let (left, right) = (x + LABEL_WIDTH, x + width);
+    let left = x + LABEL_WIDTH;
+    let right = x + width;
     let x_of =
         |index: usize| left + (right - left) * index as f64 / (points.len().max(2) - 1) as f64;
     let y_of = |value: f64| top + PLOT_HEIGHT * (1.0 - axis.fraction(value));

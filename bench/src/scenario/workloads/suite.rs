@@ -6,6 +6,7 @@ use super::side::Side;
 use crate::harness::cluster::System;
 use crate::harness::sample::Sample;
 use crate::harness::setup::Setup;
+use crate::load::stats::timing::Timing;
 use xtask::Result;
 
 /// A workload, as its command-line name and a function that performs one run. The run fails if any
@@ -44,7 +45,29 @@ pub(super) enum Clusters {
 }
 
 impl Suite {
+    /// Returns the display name of the system that Trimaran is compared with.
+    pub(super) fn peer_name(&self, setup: &Setup, flags: &Flags) -> Result<String> {
+        match flags.baseline {
+            Some(_) => Ok(format!("baseline ({} API)", self.name)),
+            None => (self.peer)(setup),
+        }
+    }
+
     pub(super) fn rows(&self) -> impl Iterator<Item = &'static Row> + use<> {
         self.stages.iter().flat_map(|stage| stage.rows)
     }
+}
+
+/// A workload that is measured with each number of clients.
+pub(super) struct Workload {
+    pub(super) name: &'static str,
+    /// Performs one run with the given `bench load` flags.
+    pub(super) measure: fn(&Flags, &Side, &str) -> Result<Timing>,
+}
+
+/// The curves that compare Trimaran with one other system.
+pub(super) struct Curves {
+    pub(super) suite: &'static Suite,
+    pub(super) start: Start,
+    pub(super) workloads: [Workload; 2],
 }

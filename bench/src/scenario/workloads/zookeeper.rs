@@ -4,10 +4,9 @@
 //! ZooKeeper elections take longer with a large data tree. The memory workload also uses new
 //! clusters.
 
-use super::curves::{Curves, Workload};
 use super::flags::{Flags, ZookeeperFlags};
 use super::side::Side;
-use super::suite::{Clusters, Stage, Suite};
+use super::suite::{Clusters, Curves, Stage, Suite, Workload};
 use crate::harness::cluster::{Cluster, System};
 use crate::harness::sample::{Sample, Unit, count, size};
 use crate::harness::setup::Setup;

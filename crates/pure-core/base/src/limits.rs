@@ -292,7 +292,7 @@ pub const SHARD_BYTES_MAX: u64 = 64 << 30;
 pub const LARGE_VALUE_BYTES: usize = 1 << 10;
 
 /// The default size of a node's cache for large values, in bytes.
-pub const CACHE_BYTES: u64 = 64 << 20;
+pub const CACHE_BYTES: u64 = 128 << 20;
 
 /// The maximum bytes of large values that one request, entry or revision may need in memory at the
 /// same time.

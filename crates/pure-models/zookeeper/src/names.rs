@@ -107,7 +107,7 @@ mod tests {
         assert!(names.as_jute().starts_with(b"\0\0\0\x01a\0\0\0\0\0\0\x01\x2cxx"));
         let bytes = encode(&list);
         assert_eq!(encode(&names), bytes);
-        assert_eq!(decode(&bytes.clone().into()), Ok(names));
-        assert!(decode::<Names>(&bytes[..bytes.len() - 1].to_vec().into()).is_err());
+        assert_eq!(decode(&bytes), Ok(names));
+        assert!(decode::<Names>(&bytes.slice(..bytes.len() - 1)).is_err());
     }
 }

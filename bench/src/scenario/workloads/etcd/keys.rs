@@ -37,7 +37,8 @@ pub(super) fn puts(flags: &Flags, side: &mut Side) -> Result<Sample> {
         // Some file systems have no block device.
         Ok(side.cluster.device_bytes().unwrap_or(f64::NAN))
     };
-    let (bytes, revision) = (device_bytes()?, side.cluster.revision()?);
+    let bytes = device_bytes()?;
+    let revision = side.cluster.revision()?;
     let (sample, compacted) =
         with_compactions(&side.cluster, interval, || measure_load(name, side, &plan));
     let sample = sample?;

@@ -7,10 +7,9 @@ mod measure;
 mod ranges;
 mod watches;
 
-use super::curves::{Curves, Workload};
 use super::flags::Flags;
 use super::side::{Side, outage_sample};
-use super::suite::{Clusters, Stage, Suite};
+use super::suite::{Clusters, Curves, Stage, Suite, Workload};
 use crate::harness::cluster::{Cluster, LARGEST_QUOTA, System};
 use crate::harness::sample::Sample;
 use crate::harness::setup::{Setup, version};

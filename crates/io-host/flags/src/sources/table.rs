@@ -219,7 +219,7 @@ const STORAGE: &[ServerFlag] = &[
          of the in-memory data [default: 64MiB]"),
     flag("cache-bytes", Value("SIZE"),
         "Size of the cache for values of 1 KiB or more, which are stored on disk [default: \
-         64MiB or 1/16 of the available memory, whichever is less]"),
+         128MiB or 1/16 of the available memory, whichever is less]"),
     flag("segment-bytes", Value("SIZE"), "Size of a log segment, at least 64KiB [default: 64MiB]"),
 ];
 

@@ -14,7 +14,7 @@
 //! - Large loads run one after another, so that they do not compete for memory.
 //! - An unreadable value is retried for as long as any work is waiting for it.
 
-use super::cache::{Access, ValueCache};
+use super::cache::ValueCache;
 use super::damage::DamagedChunks;
 use crate::event::{Action, Response};
 use crate::job::JobKind;
@@ -78,25 +78,14 @@ pub(crate) enum Suspended {
 }
 
 impl Suspended {
-    /// Returns true if the values are for part of a scan or a backup, or for a peer.
+    /// Returns true if the values are for part of a scan or a backup, or for a peer. Such values
+    /// are not cached.
     fn is_stream(&self) -> bool {
         match self {
             Self::Response(queued, _) => matches!(queued.response, Response::Values(_)),
             Self::Part(..) | Self::Peer { .. } => true,
             Self::Entry(_) | Self::Replica(_) => false,
         }
-    }
-
-    /// Returns how the cache should treat the values, if `missing` of them have to be loaded.
-    fn access(&self, missing: usize) -> Access {
-        let is_request_or_entry = match self {
-            Self::Response(queued, _) => {
-                !matches!(queued.response, Response::Values(_) | Response::Changes(_))
-            }
-            Self::Entry(_) => true,
-            Self::Replica(_) | Self::Part(..) | Self::Peer { .. } => false,
-        };
-        if is_request_or_entry && missing == 1 { Access::Single } else { Access::Bulk }
     }
 }
 
@@ -129,7 +118,9 @@ struct LoadState {
     /// The memory that the load needs in order to start, in bytes. Set to 0 once it has started.
     bytes: u64,
     is_large: bool,
-    access: Access,
+    /// True if the value should be cached. Loads of several values come from scans, which would
+    /// only evict more useful values.
+    is_cached: bool,
     failure: Option<LoadFailure>,
 }
 
@@ -311,10 +302,10 @@ impl ValueLoader {
             self.queue(is_large).push_back(load);
         }
         let missing = unread.len();
-        let access = work.access(missing);
+        let is_cached = missing == 1 && !work.is_stream();
         let failure = None;
         let state =
-            LoadState { owner, work, unread, missing, held, bytes, is_large, access, failure };
+            LoadState { owner, work, unread, missing, held, bytes, is_large, is_cached, failure };
         self.loads.insert(load, state);
     }
 
@@ -392,11 +383,10 @@ impl ValueLoader {
             <= self.cache.bytes() + bytes_max
     }
 
-    /// Adds values that a checkpoint has just stored to the cache.
-    pub(crate) fn cache(&mut self, values: Vec<LoadedValue>) {
-        for value in values {
-            self.cache.add(value, Access::Bulk);
-        }
+    /// Offers the values that a checkpoint has just stored to the cache. `shard_bytes` is the size of
+    /// their shard's value files.
+    pub(crate) fn cache(&mut self, values: Vec<LoadedValue>, shard_bytes: u64) {
+        self.cache.on_written(values, shard_bytes);
     }
 
     /// Releases the loads whose handles were dropped, and starts as many read jobs as the limits
@@ -514,9 +504,7 @@ impl ValueLoader {
 
     fn on_value(&mut self, load: u64, loaded: Option<LoadedValue>) {
         let Some(state) = self.loads.get_mut(&load) else { return };
-        if let Some(value) = &loaded {
-            self.cache.add(value.clone(), state.access);
-        }
+        loaded.iter().filter(|_| state.is_cached).for_each(|it| self.cache.add(it.clone()));
         state.held.extend(loaded);
         base::invariant!(I226, state.missing > 0, "a value was delivered twice");
         state.missing -= 1;

@@ -410,7 +410,7 @@ impl Checkpointer {
             _ => {}
         }
         self.stored.value_chunks.extend(chunks);
-        turn.values.cache(saved);
+        turn.values.cache(saved, self.stored.value_bytes());
         turn.values.suspects.extend(incomplete);
         let mut needs = ValueNeeds::default();
         unreadable.iter().for_each(|it| _ = needs.get(it));

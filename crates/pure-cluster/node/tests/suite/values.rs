@@ -245,7 +245,7 @@ fn memory_statistics_follow_values_from_the_log_to_the_disk() {
 }
 
 #[test]
-fn a_list_takes_at_most_half_of_the_cache() {
+fn a_list_does_not_evict_the_cache() {
     let mut cluster = filled(1, small_cache);
     restart(&mut cluster, 0);
     assert_reads(&mut cluster, 0, [7]);
@@ -257,9 +257,7 @@ fn a_list_takes_at_most_half_of_the_cache() {
     wait(&mut cluster, Duration::from_millis(100));
     let ops = count_ops(&mut cluster, 0);
     assert_reads(&mut cluster, 0, [7]);
-    assert_eq!(ops.get(), 0);
-    let values = cluster.status(0).queues.values;
-    assert_eq!(values.loaded_bytes, (1 + CACHED / 2) * VALUE_BYTES as u64);
+    assert_eq!((ops.get(), cluster.status(0).queues.values.loaded_bytes), (0, VALUE_BYTES as u64));
 }
 
 #[test]

@@ -162,7 +162,7 @@ mod tests {
         written.chunks.iter().for_each(|it| restore.add_stored(it, None).unwrap());
         restore.finish().unwrap();
         for (value, restored) in values.iter().zip(restored) {
-            let (one, other) = (value.place().unwrap(), restored.place().unwrap());
+            let [one, other] = [value, &restored].map(|it| it.place().unwrap());
             assert!(Arc::ptr_eq(&one.chunk, &other.chunk) && one.offset == other.offset);
         }
         written

@@ -99,7 +99,6 @@ struct LoadedContent {
     bytes: Bytes,
     /// Set on every access and cleared by the cache.
     was_used: AtomicBool,
-    is_cached: AtomicBool,
     counted_in: Option<LoadedBytes>,
 }
 
@@ -122,13 +121,7 @@ impl LoadedValue {
             count.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         }
         let bytes = Bytes::copy_from_slice(bytes);
-        let [was_used, is_cached] = [false; 2].map(AtomicBool::new);
-        Self(Arc::new(LoadedContent { bytes, was_used, is_cached, counted_in }))
-    }
-
-    /// Records whether the value is in the cache, and returns the previous setting.
-    pub fn set_cached(&self, is_cached: bool) -> bool {
-        self.0.is_cached.swap(is_cached, Ordering::Relaxed)
+        Self(Arc::new(LoadedContent { bytes, was_used: AtomicBool::new(false), counted_in }))
     }
 
     /// Returns true if the value was accessed since the last call.

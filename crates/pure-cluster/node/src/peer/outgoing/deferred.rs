@@ -176,16 +176,21 @@ impl Passivity {
 mod tests {
     use super::*;
     use base::{Ballot, Era, Incarnation, Index};
+    use consensus::entry::{Entry, EntryKind};
     use consensus::message::paxos::{Content, Message};
 
     const FOLLOWER: NodeId = NodeId(2);
 
-    fn is_held(notices: &mut DeferredNotices) -> bool {
+    const BALLOT: Ballot = Ballot::new(1, NodeId(1));
+
+    fn is_sent(notices: &mut DeferredNotices, content: Content) -> bool {
         let sender = Sender { group: GroupId::DEFAULT, era: Era(0), incarnation: Incarnation(1) };
-        let content = Content::Commit { commit: Index(7) };
-        let ballot = Ballot::new(1, NodeId(1));
-        let notice = ProtocolMessage::Paxos(Message { ballot, non_voting: false, content });
-        notices.filter(sender, FOLLOWER, notice).is_none()
+        let message = Message { ballot: BALLOT, non_voting: false, content };
+        notices.filter(sender, FOLLOWER, ProtocolMessage::Paxos(message)).is_some()
+    }
+
+    fn is_held(notices: &mut DeferredNotices) -> bool {
+        !is_sent(notices, Content::Commit { commit: Index(7) })
     }
 
     #[test]
@@ -204,8 +209,12 @@ mod tests {
         let mut notices = DeferredNotices::default();
         notices.on_passive(FOLLOWER, true);
         assert!(is_held(&mut notices));
-        notices.replaced = core::mem::take(&mut notices.held);
-        assert_eq!(notices.take_due(Time::ZERO).len(), 0);
+        let kind = EntryKind::Command;
+        let entry =
+            Entry { index: Index(8), ballot: BALLOT, kind, log_time: 0, body: "put".into() };
+        let append = Content::Accept { prev: Index(7), commit: Index(7), entries: vec![entry] };
+        assert!(is_sent(&mut notices, append));
+        assert_eq!(notices.count(), 0);
         notices.on_passive(FOLLOWER, false);
         assert_eq!(notices.take_due(Time::ZERO).len(), 1);
     }

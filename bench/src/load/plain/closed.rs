@@ -101,7 +101,7 @@ async fn open_idle_watches(
                 Connection::open_many(&plan.endpoints, plan.idle_watches, &query).await?;
             for (key, connection) in (FIRST_UNWRITTEN..).zip(&mut queries) {
                 connection.send(&query, key).await?;
-                // Let the server catch up now and then, since it would reject a burst of queries.
+                // Wait for the server now and then, so that it has no backlog when the run begins.
                 if key.is_multiple_of(STARTING_MAX)
                     && let Some(first) = connections.first_mut()
                 {

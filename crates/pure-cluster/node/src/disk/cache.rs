@@ -22,8 +22,15 @@ pub(crate) struct ValueCache {
     /// The total cost of `values`, which never exceeds `bytes_max` (I228).
     bytes: u64,
     bytes_max: u64,
-    /// True if written values have been added since the unused ones were last dropped.
-    has_written: bool,
+}
+
+/// Whether the cache may hold values that a shard has written and nobody has read. Each replica has
+/// its own, so that a large shard purges the cache only once, when it outgrows it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum CachedWrites {
+    #[default]
+    None,
+    Some,
 }
 
 fn cost(value: &LoadedValue) -> u64 {
@@ -32,7 +39,7 @@ fn cost(value: &LoadedValue) -> u64 {
 
 impl ValueCache {
     pub(crate) const fn new(bytes_max: u64) -> Self {
-        Self { values: VecDeque::new(), bytes: 0, bytes_max, has_written: false }
+        Self { values: VecDeque::new(), bytes: 0, bytes_max }
     }
 
     pub(crate) const fn bytes(&self) -> u64 {
@@ -41,15 +48,20 @@ impl ValueCache {
 
     /// Handles the values that a checkpoint has just stored. `shard_bytes` is the size of their
     /// shard's value files.
-    pub(crate) fn on_written(&mut self, values: Vec<LoadedValue>, shard_bytes: u64) {
+    pub(crate) fn on_written(
+        &mut self,
+        values: Vec<LoadedValue>,
+        shard_bytes: u64,
+        cached: &mut CachedWrites,
+    ) {
         if shard_bytes / WRITTEN_SHARD_FACTOR_MAX <= self.bytes_max {
             for value in values {
                 // Clear the usage flag, because writing a value does not predict that it will be read.
                 let _ = value.take_use();
                 self.add(value);
-                self.has_written = true;
+                *cached = CachedWrites::Some;
             }
-        } else if !values.is_empty() && core::mem::take(&mut self.has_written) {
+        } else if !values.is_empty() && core::mem::take(cached) == CachedWrites::Some {
             // Nothing else would evict the values that were cached while the shard was smaller.
             self.values.retain(LoadedValue::take_use);
             self.bytes = self.values.iter().map(cost).sum();
@@ -103,16 +115,26 @@ mod tests {
     fn a_shard_that_outgrows_the_cache_only_keeps_the_values_that_are_read() {
         let mut cache = ValueCache::new(1000);
         let (early, loaded): (Vec<_>, _) = (0..2).map(|_| stored()).unzip();
-        cache.on_written(loaded, 8000);
+        let mut shard = CachedWrites::None;
+        cache.on_written(loaded, 8000, &mut shard);
         assert!(early[0].loaded().is_some());
         let (late, loaded) = stored();
-        cache.on_written(vec![loaded], 9000);
-        cache.on_written(vec![stored().1], 9000);
+        cache.on_written(vec![loaded], 9000, &mut shard);
+        cache.on_written(vec![stored().1], 9000, &mut shard);
         cache.validate();
         assert_eq!(
             [&early[0], &early[1], &late].map(|it| it.loaded().is_some()),
             [true, false, false]
         );
+    }
+
+    #[test]
+    fn a_large_shard_does_not_evict_the_writes_of_a_small_one() {
+        let mut cache = ValueCache::new(1000);
+        let (value, loaded) = stored();
+        cache.on_written(vec![loaded], 100, &mut CachedWrites::None);
+        cache.on_written(vec![stored().1], 9000, &mut CachedWrites::None);
+        assert!(value.loaded().is_some());
     }
 
     #[test]

@@ -18,7 +18,7 @@
 //! types in `peer`.
 
 pub(crate) mod account;
-mod cache;
+pub(crate) mod cache;
 pub(crate) mod checkpoints;
 mod damage;
 pub(crate) mod fetch;

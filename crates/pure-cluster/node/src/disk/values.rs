@@ -14,7 +14,7 @@
 //! - Large loads run one after another, so that they do not compete for memory.
 //! - An unreadable value is retried for as long as any work is waiting for it.
 
-use super::cache::ValueCache;
+use super::cache::{CachedWrites, ValueCache};
 use super::damage::DamagedChunks;
 use crate::event::{Action, Response};
 use crate::job::JobKind;
@@ -385,8 +385,13 @@ impl ValueLoader {
 
     /// Offers the values that a checkpoint has just stored to the cache. `shard_bytes` is the size of
     /// their shard's value files.
-    pub(crate) fn cache(&mut self, values: Vec<LoadedValue>, shard_bytes: u64) {
-        self.cache.on_written(values, shard_bytes);
+    pub(crate) fn cache(
+        &mut self,
+        values: Vec<LoadedValue>,
+        shard_bytes: u64,
+        cached: &mut CachedWrites,
+    ) {
+        self.cache.on_written(values, shard_bytes, cached);
     }
 
     /// Releases the loads whose handles were dropped, and starts as many read jobs as the limits

@@ -18,6 +18,7 @@
 use super::log::ReplicatedLog;
 use super::state::AppliedState;
 use crate::disk::account::WantedCopy;
+use crate::disk::cache::CachedWrites;
 use crate::disk::checkpoints::{StoredCheckpoints, is_clearly_less};
 use crate::disk::fetch::{Fetch, FetchStep, FetchedPart};
 use crate::disk::values::{Suspended, ValueLoad};
@@ -92,6 +93,7 @@ pub(crate) struct Checkpointer {
     /// True while a job is deleting the files of an abandoned fetch or a discarded replica. No
     /// fetch or checkpoint may start in the meantime, because it could reuse those files (I221).
     is_discarding: bool,
+    cached_writes: CachedWrites,
 }
 
 /// The stage of a defragmentation. Only garbage that exists at the start is removed, so a
@@ -410,7 +412,7 @@ impl Checkpointer {
             _ => {}
         }
         self.stored.value_chunks.extend(chunks);
-        turn.values.cache(saved, self.stored.value_bytes());
+        turn.values.cache(saved, self.stored.value_bytes(), &mut self.cached_writes);
         turn.values.suspects.extend(incomplete);
         let mut needs = ValueNeeds::default();
         unreadable.iter().for_each(|it| _ = needs.get(it));

@@ -97,14 +97,18 @@ async fn open_idle_watches(
         Transport::Tcp => {
             // This index is never reached, so the queries block whether or not their keys exist.
             let query = http::blocking_get(1 << 60);
-            let mut queries =
-                Connection::open_many(&plan.endpoints, plan.idle_watches, &query).await?;
-            for (key, connection) in (FIRST_UNWRITTEN..).zip(&mut queries) {
-                connection.send(&query, key).await?;
-                // Wait for the server now and then, so that it has no backlog when the run begins.
-                if key.is_multiple_of(STARTING_MAX)
-                    && let Some(first) = connections.first_mut()
-                {
+            let mut queries = Vec::new();
+            let mut keys = FIRST_UNWRITTEN..;
+            // Open them in batches, because a server closes excess connections that send nothing.
+            while queries.len() < plan.idle_watches {
+                let count = (plan.idle_watches - queries.len()).min(STARTING_MAX as usize);
+                let batch = Connection::open_many(&plan.endpoints, count, &query).await?;
+                for (mut connection, key) in batch.into_iter().zip(keys.by_ref()) {
+                    connection.send(&query, key).await?;
+                    queries.push(connection);
+                }
+                // Wait for the server, so that it has no backlog when the run begins.
+                if let Some(first) = connections.first_mut() {
                     first.call(call, 0).await?;
                 }
             }

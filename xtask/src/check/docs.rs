@@ -4,6 +4,8 @@
 //! continues the command on the next line. All other lines are expected output, and must appear in
 //! order. `…` or `...` matches any text, or any number of lines if it is on a line by itself. Every
 //! command must exit with status 0. A block tagged `console n1 n2` runs on the machines n1 and n2.
+//! In a block tagged `console varies`, numbers and hexadecimal IDs also match any text, so that a
+//! page can show real durations and node names.
 //!
 //! All blocks on a page share one shell. `tests/machines.sh` gives the shell an isolated network
 //! and kills any remaining processes afterwards. The shell starts in an empty home directory, with
@@ -39,6 +41,7 @@ const TOOLS: &[Tool] = &[
     Tool { name: "consul", source: "the conda-forge package consul=1.7.3" },
     Tool { name: "curl", source: "the Debian package curl" },
     Tool { name: "dig", source: "the Debian package bind9-dnsutils" },
+    Tool { name: "etcd", source: "it with `source .ci/install`" },
     Tool { name: "etcdctl", source: "the Debian package etcd-client" },
     Tool { name: "jq", source: "the Debian package jq" },
     Tool { name: "openssl", source: "the Debian package openssl" },
@@ -85,7 +88,8 @@ struct Runner {
     path: OsString,
 }
 
-/// Tests the given files. Defaults to README.md, SECURITY.md and all pages in `docs`.
+/// Tests the given files. Defaults to README.md, SECURITY.md, the examples and all pages in
+/// `docs`.
 pub(crate) fn run(files: &[&str]) -> Result {
     let pages = read_pages(files)?;
     require_tools(&pages, &env::var_os("PATH").unwrap_or_default())?;
@@ -110,6 +114,7 @@ fn read_pages(files: &[&str]) -> Result<Vec<Page>> {
     if names.is_empty() {
         names = super::book::files(shell::root(), "docs", "md")?;
         names.extend(["README.md".into(), "SECURITY.md".into()]);
+        names.extend(["go", "java", "python", "rust"].map(|it| format!("examples/{it}/README.md")));
     }
     let mut pages = Vec::new();
     for name in names {
@@ -247,6 +252,11 @@ fn extract(text: &str) -> Vec<Example> {
             (None, None) => {}
             (Some((_, block)), None) => add(block, number + 1, line),
             (Some((tag, block)), Some(_)) => {
+                if tag.pop_if(|last| *last == "varies").is_some() {
+                    for line in block.iter_mut().flat_map(|example| &mut example.output) {
+                        *line = without_numbers(line);
+                    }
+                }
                 match tag.as_slice() {
                     ["console"] => examples.append(block),
                     ["console", machines @ ..] => {
@@ -265,6 +275,34 @@ fn extract(text: &str) -> Vec<Example> {
         }
     }
     examples
+}
+
+/// Replaces every number and hexadecimal ID in a line with a wildcard, and also the padding between
+/// columns, which depends on their width.
+fn without_numbers(line: &str) -> String {
+    /// A shorter run of hexadecimal digits could be part of a word.
+    const ID_LENGTH_MIN: usize = 8;
+    let mut pattern = String::new();
+    let mut rest = line;
+    while let Some(first) = rest.chars().next() {
+        let is_id = |c: char| c.is_ascii_hexdigit();
+        let is_number = |c: char| c.is_ascii_digit() || matches!(c, '.' | ',');
+        let after_id = rest.trim_start_matches(is_id);
+        if rest.len() - after_id.len() >= ID_LENGTH_MIN {
+            pattern.push('…');
+            rest = after_id;
+        } else if first.is_ascii_digit() {
+            pattern.push('…');
+            rest = rest.trim_start_matches(is_number);
+        } else if rest.starts_with("  ") {
+            pattern.push('…');
+            rest = rest.trim_start_matches(' ');
+        } else {
+            pattern.push(first);
+            rest = rest.strip_prefix(first).unwrap_or_default();
+        }
+    }
+    pattern
 }
 
 fn add(examples: &mut Vec<Example>, line: usize, text: &str) {
@@ -413,6 +451,19 @@ mod tests {
         assert!(ok(&["revision: ..."], "revision: 7"));
         assert!(!ok(&["c", "a"], "a\nb\nc\n"));
         assert!(!ok(&["ready in … ms"], "ready in 12 s"));
+    }
+
+    #[test]
+    fn only_numbers_may_differ_in_a_block_that_varies() {
+        let check = |tag: &str, printed: &str| {
+            let page =
+                format!("```{tag}\n$ run\nn1 (8e9e05c52164694d)   led after 1,093.5 ms\n```\n");
+            compare(&extract(&page)[0].output, printed).is_ok()
+        };
+        assert!(check("console varies", "n3 (ab12cd34ef) led after 7 ms"));
+        assert!(check("console n1 varies", "n3 (ab12cd34ef) led after 7 ms"));
+        assert!(!check("console varies", "n3 (ab12cd34ef) stopped after 7 ms"));
+        assert!(!check("console", "n3 (ab12cd34ef) led after 7 ms"));
     }
 
     /// Runs a page without namespaces.

@@ -12,7 +12,6 @@ T = TypeVar("T")
 REQUEST_TIMEOUT_SECONDS = 2
 
 
-# ANCHOR: connect
 def connect(metadata: dict[str, str] | None = None) -> aetcd.Client:
     """Returns a client for the members in TRIMARAN_ENDPOINTS, which sends `metadata` with every call."""
     endpoints = os.environ.get("TRIMARAN_ENDPOINTS", "127.0.0.1:2379,127.0.0.1:22379,127.0.0.1:32379")
@@ -24,10 +23,8 @@ def connect(metadata: dict[str, str] | None = None) -> aetcd.Client:
     client = aetcd.Client(host, int(port), timeout=REQUEST_TIMEOUT_SECONDS, options=options)
     client.metadata = tuple((metadata or {}).items())
     return client
-    # ANCHOR_END: connect
 
 
-# ANCHOR: retry
 # Timeouts, and the errors caused by a failed member or an election. gRPC can report a
 # connection that breaks during a call as an internal error.
 TRANSIENT = (
@@ -49,4 +46,3 @@ async def retry(request: Callable[[], Awaitable[T]]) -> T:
         except TRANSIENT:
             await asyncio.sleep(0.5)
     return await request()
-    # ANCHOR_END: retry

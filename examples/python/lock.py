@@ -7,7 +7,6 @@ from cluster import connect, retry
 from fenced_lock import LockLost, hold
 
 
-# ANCHOR: lock
 async def main() -> None:
     async with connect() as client, hold(client, "locks/report") as lock:
         print("acquired the lock with token", lock.token)
@@ -22,7 +21,6 @@ async def main() -> None:
         if not succeeded:
             raise LockLost
         print("wrote the report")
-    # ANCHOR_END: lock
 
 
 if __name__ == "__main__":

@@ -2,11 +2,9 @@
 
 use trimaran_client::{Builder, Client};
 
-// ANCHOR: connect
 /// Configures a client for the members in `TRIMARAN_ENDPOINTS`, or for `trimaran dev` by default.
 pub fn cluster() -> Builder {
     let endpoints = std::env::var("TRIMARAN_ENDPOINTS")
         .unwrap_or_else(|_| "127.0.0.1:2379,127.0.0.1:22379,127.0.0.1:32379".into());
     Client::builder([endpoints])
 }
-// ANCHOR_END: connect

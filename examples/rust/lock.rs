@@ -5,7 +5,6 @@ use std::error::Error;
 use std::io;
 use trimaran_examples::cluster;
 
-// ANCHOR: lock
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let client = cluster().build()?;
@@ -24,7 +23,6 @@ async fn main() -> Result<(), Box<dyn Error>> {
     println!("wrote the report");
     Ok(lock.release().await?)
 }
-// ANCHOR_END: lock
 
 fn read_report() -> io::Result<String> {
     println!("type the report and press Enter");

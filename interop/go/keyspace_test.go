@@ -12,11 +12,11 @@ import (
 func TestGuideMatchesKeyspaceExample(t *testing.T) {
 	code, err := os.ReadFile("keyspace.go")
 	must(t, err)
-	guide, err := os.ReadFile("../../docs/guides/shards.md")
+	guide, err := os.ReadFile("../../docs/operate/shards.md")
 	must(t, err)
 	_, shown, _ := strings.Cut(string(code), "\n// inKeyspace")
 	if !strings.Contains(string(guide), strings.TrimSpace("// inKeyspace"+shown)) {
-		t.Fatal("docs/guides/shards.md does not show interop/go/keyspace.go")
+		t.Fatal("docs/operate/shards.md does not show interop/go/keyspace.go")
 	}
 }
 

@@ -1,4 +1,4 @@
-"""Walks the help of the real `etcdctl` and `etcdutl`, and checks our tools and docs/etcd/differences.md against it.
+"""Walks the help of the real `etcdctl` and `etcdutl`, and checks our tools and docs/reference/etcd-compatibility.md against it.
 
 The command output is compared by `crates/cli/tests/suite/compare`. This module checks that those scripts cover every
 command, flag and output format.
@@ -70,7 +70,7 @@ def walk(real: Path, path: list[str]) -> Iterator[tuple[list[str], list[Flag]]]:
 
 def documented(heading: str) -> list[str]:
     """Returns the backticked terms in the first column of the table with the given heading."""
-    table = (ROOT / "docs/etcd/differences.md").read_text().split(f"\n| {heading} |")[1].split("\n\n")[0]
+    table = (ROOT / "docs/reference/etcd-compatibility.md").read_text().split(f"\n| {heading} |")[1].split("\n\n")[0]
     return [it for row in table.splitlines()[2:] for it in re.findall("`([^`]+)`", row.split(" | ")[0])]
 
 

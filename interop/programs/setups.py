@@ -1,7 +1,7 @@
 """Tests ten setups modeled on public deployments. Each must start, pass its probes and survive a rolling restart.
 
-Each start is preceded by a dry run, which must give the same result. `docs/evidence/setups.md` lists the changes that
-each setup needs.
+Each start is preceded by a dry run, which must give the same result. The changes that each setup needs are listed in
+`docs/reference/zookeeper-compatibility.md` and `docs/reference/consul-compatibility.md`.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Checks the units in `deploy/systemd`, runs their commands, and receives the server's notifications like systemd.
 
-The test runs in namespaces that have the addresses and paths from `docs/guides/systemd.md`. It does not run systemd.
+The test runs in namespaces that have the addresses and paths from `docs/deploy/systemd.md`. It does not run systemd.
 """
 
 from __future__ import annotations
@@ -16,7 +16,8 @@ from pathlib import Path
 import harness
 from harness import ROOT, Failure, Lab, check, run, step, wait_for
 
-UNITS, GUIDE = ROOT / "deploy/systemd", ROOT / "docs/guides/systemd.md"
+UNITS, GUIDE = ROOT / "deploy/systemd", ROOT / "docs/deploy/systemd.md"
+CERTS = Path("/var/lib/trimaran-certs")
 BACKUPS = Path("/var/lib/trimaran-backups")
 BACKUPS_KEPT = 48
 
@@ -50,8 +51,9 @@ class Service:
     @staticmethod
     def settings_of(number: int) -> str:
         (text,) = re.findall(r"```yaml\n(.*?)```", GUIDE.read_text(), re.DOTALL)
-        text = text.replace("name: n1", f"name: n{number}").replace("/var/lib/trimaran", f"/var/lib/n{number}")
-        return text.replace("urls: http://10.0.0.1", f"urls: http://10.0.0.{number}")
+        text = text.replace("name: n1", f"name: n{number}").replace("address: 10.0.0.1", f"address: 10.0.0.{number}")
+        text = text.replace("urls: http://10.0.0.1", f"urls: http://10.0.0.{number}")
+        return text.replace("data-dir: /var/lib/trimaran", f"data-dir: /var/lib/n{number}")
 
     def count(self, message: str) -> int:
         with contextlib.suppress(BlockingIOError):
@@ -78,6 +80,14 @@ def verify_units() -> None:
     check("trimaran" not in warnings, warnings)
     for unit in UNITS.glob("*.service"):
         run("systemd-analyze", "security", "--offline=true", "--threshold=20", unit)
+
+
+def create_credentials(lab: Lab) -> None:
+    """Creates the certificates and the root password, in one directory that all machines share."""
+    nodes = [f"node n{number} 10.0.0.{number}" for number in (1, 2, 3)]
+    for line in ["init", "client root", *nodes]:
+        run(lab.trimaran, "certs", "--dir", CERTS, *line.split())
+    (CERTS / "root.password").write_text("secret")
 
 
 def back_up() -> list[str]:
@@ -113,6 +123,7 @@ def check_failed_backup() -> None:
 def test(lab: Lab) -> None:
     run("mount", "--bind", lab.bin, "/usr/local/bin")
     run("mount", "-t", "tmpfs", "tmpfs", "/var/lib")
+    create_credentials(lab)
     with step("systemd-analyze accepts the units, and rates their exposure at 2.0 or less"):
         verify_units()
     with step("a member without a quorum feeds the watchdog, but is not ready"):
@@ -123,7 +134,7 @@ def test(lab: Lab) -> None:
     with step("once the other two members start, it becomes ready and serves requests"):
         others = [Service(lab, 2), Service(lab, 3)]
         first.wait_for("READY=1")
-        run(*on("n1", lab.trimaran, "put", "greeting", "hello"))
+        run(*on("n1", lab.trimaran, "--certs-dir", CERTS, "put", "greeting", "hello"))
     with step("a reload applies the log level, and survives an invalid configuration"):
         first.reload("log-level: info", "log-level: debug", logged='"log_level":"debug"')
         first.reload("log-level: debug", "log-level: loud", logged="failed to reload the log level")

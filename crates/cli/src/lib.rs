@@ -100,7 +100,7 @@ fn as_consul(words: &[OsString]) -> Result<(), Failure> {
         "snapshot" => Err(Failure::unsupported(
             "consul snapshot",
             "run `trimaran --endpoints SERVER:8301 snapshot save FILE` on a server. Inspect the \
-             file with `trimaran snapshot status`, and see docs/guides/backup.md for how to \
+             file with `trimaran snapshot status`, and see docs/operate/backup.md for how to \
              restore it",
         )),
         "version" | "-v" | "-version" | "--version" if rest.is_empty() => {

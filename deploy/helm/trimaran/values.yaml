@@ -63,7 +63,7 @@ encryption:
   # Encrypts the volumes with the master key in this Secret, under the key `master.key`.
   existingSecret: ""
 
-# The size limit of each keyspace. If you raise it, raise the memory and the volume size too. See docs/guides/sizing.md.
+# The size limit of each keyspace. If you raise it, raise the memory and the volume size too. See docs/deploy/sizing.md.
 quota: 512MiB
 
 resources:

@@ -21,8 +21,6 @@ import (
 // member to become reachable.
 const RequestTimeout = 2 * time.Second
 
-// ANCHOR: connect
-
 // Connect returns a client for the members in TRIMARAN_ENDPOINTS, or for `trimaran dev` by default.
 func Connect(options ...grpc.DialOption) (*clientv3.Client, error) {
 	endpoints := cmp.Or(os.Getenv("TRIMARAN_ENDPOINTS"), "127.0.0.1:2379,127.0.0.1:22379,127.0.0.1:32379")
@@ -35,10 +33,6 @@ func Connect(options ...grpc.DialOption) (*clientv3.Client, error) {
 		Logger:               zap.NewNop(),
 	})
 }
-
-// ANCHOR_END: connect
-
-// ANCHOR: retry
 
 // Retry repeats a request while it fails with a transient error, up to 20 times. A write that
 // failed in this way may still have been applied, so the request must be safe to repeat.
@@ -66,5 +60,3 @@ func IsTransient(err error) bool {
 	}
 	return code == codes.Unavailable || code == codes.DeadlineExceeded || errors.Is(err, context.DeadlineExceeded)
 }
-
-// ANCHOR_END: retry

@@ -27,8 +27,6 @@ func main() {
 	}
 }
 
-// ANCHOR: lock
-
 var errLockLost = errors.New("the lock was lost")
 
 func run(ctx context.Context, client *clientv3.Client) error {
@@ -86,8 +84,6 @@ func run(ctx context.Context, client *clientv3.Client) error {
 	fmt.Println("wrote the report")
 	return nil
 }
-
-// ANCHOR_END: lock
 
 func readReport() (string, error) {
 	fmt.Println("type the report and press Enter")

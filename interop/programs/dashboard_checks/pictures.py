@@ -1,4 +1,4 @@
-"""Takes screenshots of every view, including the one for the README."""
+"""Takes screenshots of every view, including the one for the monitoring guide."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from . import clusters
 from .browser import NARROW, WIDE, Tab
 from .clusters import Target
 
-README_BYTES_MAX = 150_000
+GUIDE_BYTES_MAX = 150_000
 CONFIG = {"replicas": 3, "timeout_ms": 250, "region": "eu-west", "features": {"search": True, "export": False}}
 
 
@@ -49,8 +49,8 @@ def install() -> None:
 
 def take(lab: Lab, chromium: Browser, directory: Path) -> None:
     directory.mkdir(parents=True, exist_ok=True)
-    with step(f"the README's picture is {directory / 'dashboard.png'}"):
-        readme_picture(lab, chromium, directory / "dashboard.png")
+    with step(f"the guide's picture is {directory / 'dashboard.png'}"):
+        guide_picture(lab, chromium, directory / "dashboard.png")
     with step(f"screenshots are in {directory}"):
         with clusters.dev(lab, "-n", "5", "--zones", "a,b,c") as target, Tab(chromium, target.url) as tab:
             fill(target)
@@ -77,7 +77,7 @@ def take(lab: Lab, chromium: Browser, directory: Path) -> None:
             Album(tab, directory).add("cluster-simulated", is_whole=False)
 
 
-def readme_picture(lab: Lab, chromium: Browser, path: Path) -> None:
+def guide_picture(lab: Lab, chromium: Browser, path: Path) -> None:
     with clusters.dev(lab, "-n", "6", "--zones", "a,b,c") as target:
         with Tab(chromium, target.url, viewport={"width": 1340, "height": 860}) as tab:
             target.cli("keyspace", "create", "orders", "--shards", "24")
@@ -88,7 +88,7 @@ def readme_picture(lab: Lab, chromium: Browser, path: Path) -> None:
             tab.page.mouse.move(0, 0)
             tab.page.screenshot(path=path, animations="disabled")
     harness.run("pngquant", "--force", "--nofs", "--strip", "--output", path, path)
-    check(path.stat().st_size < README_BYTES_MAX, f"{path} has {path.stat().st_size} bytes")
+    check(path.stat().st_size < GUIDE_BYTES_MAX, f"{path} has {path.stat().st_size} bytes")
 
 
 def kill_leader(tab: Tab) -> None:

@@ -22,7 +22,7 @@ BUMP = ["--bump-revision", "1000000000", "--mark-compacted"]
 
 
 def operate(lab: Lab, tools: Path) -> None:
-    """Tests the commands in docs/etcd/kubernetes.md."""
+    """Tests the commands in docs/migrate/kubernetes.md."""
     plane, backup = ControlPlane(lab, lab.bin, tools), lab.directory / "backup.db"
     with step("kubeadm init: the manifest's command starts Trimaran, and the API server is ready"):
         plane.init()
@@ -156,7 +156,7 @@ def check_controllers(plane: ControlPlane, namespace: str) -> None:
 
 
 def move(lab: Lab, tools: Path) -> None:
-    """Tests the commands in docs/etcd/move.md."""
+    """Tests the commands in docs/migrate/etcd.md."""
     plane = ControlPlane(lab, tools, tools)
     with step("kubeadm sets up three members of etcd"):
         plane.init()

@@ -22,7 +22,7 @@ PODS = "/api/v1/namespaces/flooded/pods"
 
 
 def keyspaces(lab: Lab, tools: Path) -> None:
-    """Tests the commands in docs/etcd/kubernetes.md, with a single member."""
+    """Tests the commands in docs/migrate/kubernetes.md, with a single member."""
     plane, backup = ControlPlane(lab, lab.bin, tools), lab.directory / "all.snap"
     with step("the API server stores events, leases and pods in separate keyspaces"):
         start(plane)

@@ -1,4 +1,4 @@
-"""Migrates Kafka from a real three-server ZooKeeper ensemble to Trimaran and back, following docs/zookeeper/move.md."""
+"""Migrates Kafka from a real three-server ZooKeeper ensemble to Trimaran and back, following docs/migrate/zookeeper.md."""
 
 from __future__ import annotations
 

@@ -194,7 +194,7 @@ async fn elections(mut client: Client) {
     assert_eq!(rejected(client.leader("boss").await), (2, "election: no leader".into()));
 }
 
-/// Probes the differences listed in docs/etcd/differences.md. Returns:
+/// Probes the differences listed in docs/reference/etcd-compatibility.md. Returns:
 ///
 /// - whether a candidate becomes leader even though its lease was revoked while it was waiting,
 /// - the version of the leader key after campaigning twice with the same value, and

@@ -12,7 +12,7 @@ use xtask::{Result, shell};
 pub(super) const INSTRUMENT: &str = "-C profile-generate -C link-arg=-Wl,--gc-sections";
 
 /// The training workloads. The remaining workloads are deliberately left out, so that they give an
-/// unbiased measure of the speedup (decision 0101).
+/// unbiased measure of the speedup (docs/design/releases.md).
 const TRAINING: &str = "workloads put get put-large one-put txn list-pages watch-prefixes zk-set zk-get zk-multi \
                         consul-put consul-get --only trimaran --pairs 1 --seconds 3 --compact-every 2 --keys 20000";
 

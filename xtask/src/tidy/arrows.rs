@@ -326,7 +326,7 @@ pub(super) fn manifest(package: &Package) -> Vec<Diagnostic> {
     }
     let Some(allowed) = row(DEPENDENCIES, from) else {
         let message = "new crates must list their allowed dependencies in xtask/src/tidy/arrows.rs and \
-             have a decision record in docs/decisions";
+             be described in docs/internals/code-map.md";
         return vec![error(format!("`{from}`: {message}"))];
     };
     let rejected = package.dependencies.iter().filter_map(|dependency| {
@@ -334,7 +334,8 @@ pub(super) fn manifest(package: &Package) -> Vec<Diagnostic> {
         if dependency.ours {
             let excused = dependency.kind == DependencyKind::Dev
                 && TEST_DEPENDENCIES.iter().any(|(f, t, _)| (*f, *t) == (from, to));
-            let message = || format!("`{from}` must not depend on `{to}`; see ARCHITECTURE.md");
+            let message =
+                || format!("`{from}` must not depend on `{to}`; see docs/internals/code-map.md");
             return (!allowed.contains(&to) && !excused).then(message);
         }
         let message = || {

@@ -1,7 +1,11 @@
-//! Text-based checks for file headers, ignored tests, lint settings and crate registries.
+//! Text-based checks for file headers, ignored tests, lint settings, crate registries and the
+//! width of Markdown.
 
 use super::Diagnostic;
 use super::tree::RepoFile;
+
+/// The column at which Markdown prose is wrapped.
+const PROSE_WIDTH_MAX: usize = 100;
 
 pub(super) fn check(file: &RepoFile) -> Vec<Diagnostic> {
     let RepoFile { path, text, .. } = file;
@@ -18,6 +22,11 @@ pub(super) fn check(file: &RepoFile) -> Vec<Diagnostic> {
     let is_exempt = path == "crates/verify/playground-wasm/Cargo.toml";
     if is_package && !is_exempt && !text.contains("[lints]\nworkspace = true") {
         report(1, "`[lints] workspace = true` is missing");
+    }
+    if path.ends_with(".md") {
+        for number in unwrapped_lines(file) {
+            report(number, &format!("wrap Markdown prose at {PROSE_WIDTH_MAX} columns"));
+        }
     }
     for (number, line) in file.lines() {
         if is_rust && line.trim_start().starts_with("#[ignore") {
@@ -48,9 +57,36 @@ pub(super) fn check(file: &RepoFile) -> Vec<Diagnostic> {
     found
 }
 
+/// Returns the lines of prose that are too long, and have a space at which they could be broken.
+/// Code, tables, headings, images and HTML cannot be wrapped.
+fn unwrapped_lines(file: &RepoFile) -> Vec<usize> {
+    let mut numbers = Vec::new();
+    let mut is_in_code = false;
+    for (number, line) in file.lines() {
+        let content = line.trim_start();
+        is_in_code ^= content.starts_with("```");
+        let is_prose = !is_in_code && !content.starts_with(['|', '#', '!', '<']);
+        let mut outside_code_spans = content.trim_start_matches("- ").split('`').step_by(2);
+        if is_prose
+            && line.chars().count() > PROSE_WIDTH_MAX
+            && outside_code_spans.any(|text| text.contains(' '))
+        {
+            numbers.push(number);
+        }
+    }
+    numbers
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::tree::tree;
+
+    #[test]
+    fn only_markdown_prose_must_be_wrapped() {
+        let long = "word ".repeat(30);
+        let page = format!("{long}\n| {long}\n```\n{long}\n```\n`{long}`\n- {long}\n");
+        assert_eq!(super::unwrapped_lines(&tree(&[("a.md", &page)]).files[0]), [1, 7]);
+    }
 
     #[test]
     fn each_text_rule_reports_a_violating_file() {

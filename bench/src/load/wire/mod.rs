@@ -1,4 +1,4 @@
-//! A minimal HTTP/2 client for unary gRPC calls (`docs/decisions/0017-load-wire.md`). This module
+//! A minimal HTTP/2 client for unary gRPC calls (`bench/README.md`). This module
 //! may use `stats`.
 //!
 //! To keep CPU usage low, header blocks are encoded only once, all calls started in the same poll

@@ -15,8 +15,13 @@ use std::path::Path;
 const REFERENCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/commands");
 const INTRODUCTION: &str = "# Commands
 
-Each command has a page with its help text. The client options are listed once, below. They can also be set with environment
-variables: for `--endpoints`, use `TRIMARAN_ENDPOINTS` or `ETCDCTL_ENDPOINTS`. The DNS discovery options and `--max-request-bytes` only support the `ETCDCTL_` prefix, and `--certs-dir` only supports `TRIMARAN_CERTS_DIR`.
+Each command has a page with its help text, which `--help` also prints. Commands that connect to a
+cluster accept the client options listed below.
+
+You can also set the client options with environment variables. For example, `--endpoints` is read
+from `TRIMARAN_ENDPOINTS` or `ETCDCTL_ENDPOINTS`. The DNS discovery options and
+`--max-request-bytes` only support the `ETCDCTL_` prefix, and `--certs-dir` only supports
+`TRIMARAN_CERTS_DIR`.
 
 <!-- These pages are generated. After changing a help text, run `cargo xtask fix`. -->
 
@@ -63,6 +68,25 @@ fn help_texts() -> Vec<(String, String)> {
     texts
 }
 
+/// Removes the lines that nearly every help text repeats. The introduction covers them.
+fn without_boilerplate(help: &str) -> String {
+    let mut paragraphs = Vec::new();
+    for paragraph in help.trim_end().split("\n\n") {
+        let mut lines: Vec<&str> = paragraph.lines().map(str::trim_end).collect();
+        if let Some(at) = lines.iter().position(|line| line.starts_with("  -h, --help")) {
+            lines.remove(at);
+            if lines.get(at).is_some_and(|line| line.trim_start().starts_with("Print help")) {
+                lines.remove(at);
+            }
+        }
+        let is_footer = paragraph.starts_with("`trimaran --help` lists the client options");
+        if !is_footer && !lines.is_empty() && lines != ["Options:"] {
+            paragraphs.push(lines.join("\n"));
+        }
+    }
+    paragraphs.join("\n\n")
+}
+
 /// Generates the reference pages, keyed by file name: an overview and one page per top-level
 /// command.
 fn pages() -> BTreeMap<String, String> {
@@ -73,7 +97,7 @@ fn pages() -> BTreeMap<String, String> {
     }
     let mut pages = BTreeMap::from([("README.md".to_owned(), overview)]);
     for (path, help) in help_texts() {
-        let help = help.trim_end().lines().map(str::trim_end).collect::<Vec<_>>().join("\n");
+        let help = without_boilerplate(&help);
         let name = path.split(' ').nth(1).unwrap_or("README");
         let page = pages.entry(format!("{name}.md")).or_default();
         let level = if page.is_empty() { "#" } else { "\n##" };

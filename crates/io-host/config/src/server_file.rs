@@ -1,5 +1,5 @@
 //! Represents the servers listed in a `zoo.cfg`, and determines which of them bootstrap the cluster
-//! (docs/decisions/0077-server-list.md).
+//! (docs/design/apis.md).
 
 use api::zookeeper::server_line;
 pub use api::zookeeper::{client_address, parse_server};

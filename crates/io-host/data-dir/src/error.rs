@@ -94,11 +94,12 @@ fn migration_hint(store: &str, path: &Path) -> String {
     match store {
         "etcd" => format!(
             "run `trimaran snapshot import {} --data-dir DIR` with --name, --initial-cluster \
-             and --initial-advertise-peer-urls, then start the server in DIR (docs/etcd/move.md)",
+             and --initial-advertise-peer-urls, then start the server in DIR \
+             (docs/migrate/etcd.md)",
             path.display()
         ),
         "ZooKeeper" => {
-            "use --zookeeper-config FILE without --data-dir (docs/zookeeper/move.md)".into()
+            "use --zookeeper-config FILE without --data-dir (docs/migrate/zookeeper.md)".into()
         }
         _ => {
             format!(

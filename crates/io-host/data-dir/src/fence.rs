@@ -1,5 +1,5 @@
 //! Fences a ZooKeeper server's directories so that it cannot start, and moves its files aside
-//! (docs/decisions/0076-data-directory.md). Every operation is safe to repeat after a crash.
+//! (docs/design/storage.md). Every operation is safe to repeat after a crash.
 
 use crate::error::{DirectoryError, fault};
 use crate::zookeeper::{Directories, files_of, is_blank, sync};

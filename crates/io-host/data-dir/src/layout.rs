@@ -1,5 +1,5 @@
 //! Defines the data directory layout. It is designed so that scripts written for etcd either have
-//! the same effect or fail (docs/decisions/0076-data-directory.md).
+//! the same effect or fail (docs/design/storage.md).
 //!
 //! ```text
 //! DIR/member/snap/db/       the node's files; etcd expects a file here, so it cannot start

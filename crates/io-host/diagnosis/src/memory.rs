@@ -3,7 +3,7 @@
 //! Memory usage peaks during a restart, when the node loads both the checkpoint and the log written
 //! since then. That log can grow to half the size of the state, and each value in it is held twice:
 //! once in the log and once in the state. With a nearly full quota, the measured peak is 2.1 to 2.2
-//! times the data size (docs/reference/bounds.md). Large values written through the etcd API are
+//! times the data size (docs/reference/limits.md). Large values written through the etcd API are
 //! kept on disk, so they only use memory until the next checkpoint.
 
 /// The baseline memory usage of an empty node: the log tail, in-flight requests, buffers and the

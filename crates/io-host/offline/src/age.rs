@@ -1,5 +1,5 @@
 //! Encrypts and decrypts backups by piping them through the `age` tool
-//! (docs/decisions/0087-encrypted-backups.md). Plaintext is never written to disk.
+//! (docs/design/security.md). Plaintext is never written to disk.
 
 use super::reading::{Backup, BackupFault, fault, unfit};
 use std::fs::File;

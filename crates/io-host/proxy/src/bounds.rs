@@ -1,4 +1,4 @@
-//! The proxy's memory and time limits (docs/reference/bounds.md).
+//! The proxy's memory and time limits (docs/reference/limits.md).
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! Shares memory and connections fairly among clients, using the same `ingress` budgets as the
-//! server (decision 0042).
+//! server (docs/design/resources.md).
 
 use ingress::budget::{Budget, Limit, Meter, Owner, Pool};
 use proto::cause::Cause;

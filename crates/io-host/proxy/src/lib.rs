@@ -1,8 +1,8 @@
 //! A proxy that adds load balancing, failover and exactly-once retries to unmodified etcd clients
-//! (decision 0050).
+//! (docs/design/clients.md).
 //!
-//! The host agent (`agent`, decision 0079) reuses the same listener and upstream connections to
-//! serve Consul clients.
+//! The host agent (`agent`, docs/design/apis.md) reuses the same listener and upstream connections
+//! to serve Consul clients.
 //!
 //! The proxy forwards messages as raw bytes. It extracts only the first key from key-value calls,
 //! and fully decodes only watches.

@@ -102,8 +102,7 @@ pub enum ServerError {
         "the checkpoint files of shard {0} (state-{number}-*) are missing, so this member \
          cannot safely vote\n  \
          try: put the missing files back, replace this member if the others still have a quorum \
-         (docs/guides/replacing.md), or restore a backup; if no files were lost and you are \
-         upgrading from 0.1, see docs/reference/disk-failures.md",
+         (docs/recover/failed-node.md), or restore a backup",
         number = .0.0
     )]
     MissingCheckpoints(base::GroupId),

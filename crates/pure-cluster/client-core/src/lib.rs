@@ -1,5 +1,5 @@
 //! Routing, retry and failover logic shared by the client library, the CLI, the proxy and the agent
-//! (docs/decisions/0096-client-core.md).
+//! (docs/design/clients.md).
 //!
 //! A client must not lose a lease, lock or watch as long as the cluster has a quorum. This has to
 //! hold for every interleaving of timers, failures and membership changes. The crate therefore uses

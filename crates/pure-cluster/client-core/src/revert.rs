@@ -1,4 +1,4 @@
-//! Decides how to revert each key when undoing a mistake (docs/guides/revert.md).
+//! Decides how to revert each key when undoing a mistake (docs/recover/revert.md).
 //!
 //! A mistake is a range of revisions. A key is left alone if it was last written outside that range
 //! or deleted after it. The writes made by a revert also come after the range, so an interrupted

@@ -1,5 +1,5 @@
 //! Makes writes idempotent by assigning sequence numbers, so that a retried write is applied only
-//! once (decision 0031).
+//! once (docs/design/requests.md).
 //!
 //! A *writer* is a client ID with a sequence counter. Each shard remembers the last write and
 //! response of every writer. A writer has at most one write in flight, and is reused only if the

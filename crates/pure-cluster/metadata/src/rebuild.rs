@@ -15,7 +15,7 @@
 //! shards are *sealed*, which makes them reject writes. A restore first uploads its backup, and an
 //! *online* rebuild first copies almost everything in the `Syncing` stage, while writes continue.
 //! All other rebuilds start in `Copying`. Until the switch, the new shards form a separate keyspace
-//! named `NAME+new`. See docs/decisions/0086-rebuilds.md.
+//! named `NAME+new`. See docs/design/sharding.md.
 
 use alloc::format;
 use alloc::string::String;

@@ -4,7 +4,7 @@
 //! that an old member cannot read. The *cluster version* determines which formats may be written.
 //! Each release supports a range of versions, and each member publishes its range in the metadata.
 //! An operator can raise the cluster version once all members support the new one. It is never
-//! lowered. See docs/decisions/0064-cluster-version.md.
+//! lowered. See docs/design/releases.md.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -148,7 +148,7 @@
 //! ```
 //!
 //! The transcripts in `tests/transcripts/startup` show complete examples. The detailed safety
-//! arguments are in docs/decisions/0090-startup.md and 0091-addresses.md.
+//! arguments are in docs/design/membership.md.
 #![cfg_attr(not(test), no_std)]
 
 extern crate alloc;

@@ -1,4 +1,4 @@
-//! Authenticated encryption for files (see `docs/decisions/0084-encryption-at-rest.md`).
+//! Authenticated encryption for files (see `docs/design/security.md`).
 //!
 //! This module defines the format. The caller supplies the cryptographic primitives by implementing
 //! [`Cipher`]. To *seal* data is to encrypt and authenticate it, and to *open* it is to verify and

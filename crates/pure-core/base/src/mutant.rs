@@ -5,8 +5,6 @@
 //! `cargo xtask mutants` and the playground enable this crate's `mutants` feature, and then select
 //! one bug at a time at run time. The `wrong` expression is always written inline, so no function or
 //! state exists only for a mutant.
-//!
-//! P1 to P9 refer to the guarantees in `docs/evidence/reliability.md`.
 
 use core::sync::atomic::{AtomicUsize, Ordering};
 
@@ -100,13 +98,12 @@ mutants! {
     /// A leader commits an entry from an earlier term by counting replicas (Raft, figure 8).
     CommitEarlierTerm,
     /// A follower commits entries beyond those that the append matched (copycat issue 265,
-    /// `ScyllaDB` issue 9965). Breaks P1 and P2.
+    /// `ScyllaDB` issue 9965).
     CommitBeyondMessage,
     /// A follower commits its entry at the leader's commit index without comparing terms (tinykv
-    /// issue 191). Breaks P1 and P2.
+    /// issue 191).
     CommitOfAnyEntry,
     /// A heartbeat advances a follower's commit index beyond its match index (tinykv issue 191).
-    /// Breaks P1 and P2.
     HeartbeatCommitsAll,
 
     // Multi-Paxos.
@@ -177,13 +174,13 @@ mutants! {
 
     // The write-ahead log, checkpoints and repair.
     /// Recovery truncates damage below the durable position as if it were a torn write (etcd issue
-    /// 6191; Protocol-Aware Recovery, FAST'18). Breaks P1 and P6.
+    /// 6191; Protocol-Aware Recovery, FAST'18).
     CorruptionTakenForTornWrite,
     /// A record marks earlier records in the same write as durable, so recovery reports a torn
-    /// write as damage (etcd issue 11488). Breaks P1 and P7.
+    /// write as damage (etcd issue 11488).
     TornWriteTakenForCorruption,
     /// Recovery treats unsynced data in the page cache as durable (the `PostgreSQL` fsync bug of
-    /// 2018; ATC'20). Breaks P1.
+    /// 2018; ATC'20).
     RecoveryDoesNotSync,
     /// Recovery ignores the durable position, and mistakes a lost log tail for a torn write.
     DurablePositionIgnored,
@@ -203,12 +200,12 @@ mutants! {
     /// A vote is lost when its log segment is removed.
     VoteDroppedWithSegment,
     /// Installing a checkpoint that keeps the log releases segments that are still needed (Keeper
-    /// issue 112101). Breaks P1.
+    /// issue 112101).
     RestoreReleasesKeptLog,
     /// The log is released up to the latest checkpoint instead of the older one.
     LogReleasedToNewest,
     /// Cleanup after a checkpoint also removes the chunks of the other checkpoint (like `ZooKeeper`
-    /// purging snapshots that are in use, and Keeper issue 60537). Breaks P6.
+    /// purging snapshots that are in use, and Keeper issue 60537).
     CleanupRemovesBothCheckpoints,
     /// A log record's nonce is derived from its position, so it is reused after a torn write.
     NonceFromPosition,
@@ -272,11 +269,10 @@ mutants! {
     SnapshotWithoutSequences,
     /// A restored state loses track of which keys are attached to leases.
     LeaseKeysNotRestored,
-    /// A restored history is missing the previous values of its changes (etcd issue 10681). Breaks
-    /// P4.
+    /// A restored history is missing the previous values of its changes (etcd issue 10681).
     PreviousValuesNotRestored,
     /// Restored metadata is missing the nodes' incarnations, so the loss of a disk goes unnoticed
-    /// (NATS issue 7567). Breaks P1.
+    /// (NATS issue 7567).
     IncarnationsNotRestored,
 
     // Recovery from quorum loss.
@@ -294,10 +290,10 @@ mutants! {
 
     // Reads and writes.
     /// A read is served before its read index is applied (the wait in etcd's
-    /// `linearizableReadLoop`). Breaks P2.
+    /// `linearizableReadLoop`).
     ReadNotApplied,
     /// A restarted node serves serializable reads from an older state than it served before the
-    /// restart. Breaks P2.
+    /// restart.
     StaleReadAfterRestart,
     /// A replica serves a session read before it has applied everything that the session has seen.
     SessionPositionIgnored,
@@ -308,17 +304,15 @@ mutants! {
     /// arrived.
     EarlierReadIndexCounts,
     /// A write gets the response of whichever entry is applied at its index (copycat issue 265).
-    /// Breaks P1.
     WriteMatchedByIndexAlone,
     /// A leader reports a forwarded write as not proposed although it has proposed it.
     ProposedReportedAsRejected,
     /// The duplicate filter lets the latest forwarded write through again (raft-rs and etcd do not
-    /// number forwarded writes). Breaks P3.
+    /// number forwarded writes).
     ForwardProposedTwice,
-    /// A write whose outcome is unknown is resent to the next leader. Breaks P3.
+    /// A write whose outcome is unknown is resent to the next leader.
     UnknownOutcomeRetried,
-    /// A write that the previous leader already appended is also sent to the next leader. Breaks
-    /// P3.
+    /// A write that the previous leader already appended is also sent to the next leader.
     LoggedWriteRetried,
     /// A node executes a request that was sent to it before a restart, and may already have been
     /// executed.
@@ -326,7 +320,7 @@ mutants! {
     /// A retry with the same sequence number is executed again.
     RetryNotDeduplicated,
     /// An error is not cached under its sequence number, so a late duplicate is executed (Raft
-    /// dissertation, 6.3). Breaks P3.
+    /// dissertation, 6.3).
     ErrorNotCached,
     /// A replica caches a truncated version of a large response if no client is waiting for it
     /// there.
@@ -336,23 +330,20 @@ mutants! {
     /// A transaction may read any amount of data.
     TxnUnbounded,
     /// A read in a transaction does not see the transaction's earlier writes (etcd issue 14490).
-    /// Breaks P2.
     TxnIgnoresOwnWrites,
-    /// The quota check ignores the failure branch of a transaction (etcd issue 14352). Breaks P9.
+    /// The quota check ignores the failure branch of a transaction (etcd issue 14352).
     QuotaIgnoresFailureBranch,
-    /// The key count of a range read stops at the read's limit (etcd issue 6145). Breaks P2.
+    /// The key count of a range read stops at the read's limit (etcd issue 6145).
     CountStopsAtLimit,
     /// A read at the revision just below the compacted revision is served from the remaining data.
-    /// Breaks P2.
     CompactedRevisionServed,
     /// A compaction removes the versions at the compaction revision itself.
     CompactedRevisionLost,
     /// A compaction removes a tombstone at the compaction revision itself (etcd issue 18089).
-    /// Breaks P4.
     CompactionDropsTombstone,
-    /// The range end that means "no upper bound" is treated as a key. Breaks P2.
+    /// The range end that means "no upper bound" is treated as a key.
     OpenRangeEndTakenAsKey,
-    /// A write whose outcome is unknown is reported as not executed (etcd issue 18424). Breaks P3.
+    /// A write whose outcome is unknown is reported as not executed (etcd issue 18424).
     UnknownOutcomeReportedAsFailure,
 
     // Leases.
@@ -361,27 +352,26 @@ mutants! {
     /// A lease is renewed after its expiry was proposed.
     RenewedWhileExpiring,
     /// A revoked lease can be renewed because its timer was not removed (etcd pull request 20590).
-    /// Breaks P5.
     RenewedAfterRevoke,
     /// The expiry of a lease also ends a new lease with the same ID.
     ExpiryHitsRegrantedLease,
     /// A new leader does not reset the TTLs of existing leases.
     LeaseNotExtended,
-    /// A put with the etcd `ignore_lease` option detaches the key from its lease. Breaks P2 and P5.
+    /// A put with the etcd `ignore_lease` option detaches the key from its lease.
     IgnoreLeaseDetachesKey,
 
     // Watches.
     /// A watch skips the revisions that an installed checkpoint covers.
     WatchSkipsInstall,
     /// A watch that ran out of flow control credit resumes at the latest revision (etcd issue
-    /// 17529). Breaks P4.
+    /// 17529).
     SlowWatchSkips,
     /// A compaction cancels watches that are caught up.
     CompactionOvertakesWatch,
     /// A progress notification is sent before the events that it covers.
     ProgressTooEarly,
     /// A watch is confirmed with the node's latest revision instead of the watch's start revision
-    /// (etcd issue 20243). Breaks P4.
+    /// (etcd issue 20243).
     WatchCreatedAtWrongRevision,
 
     // Shards and members.

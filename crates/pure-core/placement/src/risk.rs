@@ -9,7 +9,7 @@
 //! For example, suppose that a shard has replicas on n1, n2 and n3, and n3 is down. Removing the
 //! replica on n2 would add [`Risk::NoMajority`], whereas removing the one on n3 would not.
 //!
-//! The rationale is in `docs/decisions/0089-risks.md`.
+//! The rationale is in `docs/design/membership.md`.
 
 use crate::tolerance::VoterSet;
 use alloc::collections::BTreeMap;

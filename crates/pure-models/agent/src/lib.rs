@@ -1,5 +1,5 @@
 //! The per-host agent, which owns the host's services and health checks and keeps the catalog in
-//! sync with them (docs/decisions/0079-agent.md).
+//! sync with them (docs/design/apis.md).
 //!
 //! [`Agent`] is a state machine that performs no I/O. The `registry` holds the definitions,
 //! `monitors` tracks the status of each check, and the `reconciler` computes the updates that the

@@ -5,8 +5,8 @@
 //! [`model::contract`] trait as its variants, or has the same methods.
 //!
 //! To add a service, start by reading [`counter`], which is the smallest one. Then add the new
-//! service to `list`, and let the compiler point out what is missing. ARCHITECTURE.md describes
-//! what its API needs.
+//! service to `list`, and let the compiler point out what is missing. To give it a client API, see
+//! docs/internals/code-map.md.
 #![cfg_attr(not(test), no_std)]
 
 extern crate alloc;

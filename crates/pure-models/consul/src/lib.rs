@@ -3,7 +3,7 @@
 //!
 //! Everything is stored in a single ordered table of [`Row`]s, because a failed check must be able
 //! to end a session and release its keys atomically. A Consul index is a revision of that table.
-//! This crate does not deal with HTTP or JSON (docs/decisions/0062-consul.md).
+//! This crate does not deal with HTTP or JSON (docs/design/apis.md).
 #![cfg_attr(not(test), no_std)]
 
 extern crate alloc;

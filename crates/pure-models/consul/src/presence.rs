@@ -1,5 +1,5 @@
 //! The servers' view of each node's agent, and the requests that agents send to the servers
-//! (docs/decisions/0079-agent.md).
+//! (docs/design/apis.md).
 
 use crate::catalog::{Check, Health, Node, Service};
 use crate::uuid::Uuid;

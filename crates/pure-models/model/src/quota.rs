@@ -5,7 +5,7 @@
 //! [`Space`]. If the write does not fit, the node proposes a [`Rejection`] instead. Applying that
 //! entry raises the alarm and consumes the write's sequence number. No limits are consulted at
 //! apply time, so replicas stay identical even if they are configured with different limits
-//! (docs/decisions/0069-quota.md).
+//! (docs/design/resources.md).
 
 use crate::summary::{Alarm, AlarmKind};
 use alloc::vec::Vec;

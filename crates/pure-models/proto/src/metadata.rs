@@ -12,7 +12,7 @@ pub const KEYSPACE: &str = "trimaran-keyspace";
 pub const NUMBER: &str = "trimaran-number";
 
 /// The metadata key for the consistency levels that a `Range` or a read-only `Txn` accepts, such as
-/// `linearizable<20ms,eventual` (docs/reference/consistency.md). In the response, it contains the
+/// `linearizable<20ms,eventual` (docs/reference/guarantees.md). In the response, it contains the
 /// level that was served.
 pub const CONSISTENCY: &str = "trimaran-consistency";
 

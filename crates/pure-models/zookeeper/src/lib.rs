@@ -3,7 +3,7 @@
 //!
 //! The zxid is the revision of the state, and counts the transactions in the log. Unlike in
 //! ZooKeeper, it is a plain 63-bit counter without an epoch, so it never rolls over and forces an
-//! election (docs/decisions/0061-zookeeper.md). The only part of the wire protocol in this crate is
+//! election (docs/design/apis.md). The only part of the wire protocol in this crate is
 //! the `jute` decoder.
 #![cfg_attr(not(test), no_std)]
 

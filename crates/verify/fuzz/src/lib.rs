@@ -2,7 +2,7 @@
 //!
 //! `cargo xtask fuzz` runs them under libFuzzer, and the tests replay the corpus in
 //! `tests/fuzz/corpus`. Each target recomputes the checksums in its input, so that mutated inputs
-//! get past checksum validation (docs/decisions/0075-fuzzing.md).
+//! get past checksum validation (docs/design/verification.md).
 
 mod backups;
 mod checkpoints;

@@ -22,8 +22,8 @@ macro_rules! lessons {
     };
 }
 
-/// Returns the lessons, comparisons and bugs in the order of the menu. `docs/internals/playground.md`
-/// describes their format.
+/// Returns the lessons, comparisons and bugs in the order of the menu.
+/// `docs/design/verification.md` describes their format.
 #[must_use]
 pub fn lessons() -> Vec<Value> {
     let files = lessons!["consensus", "operations", "clients", "comparisons", "bugs",];

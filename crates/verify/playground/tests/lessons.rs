@@ -135,7 +135,7 @@ fn invalid_and_oversized_requests_are_rejected() {
 
 #[test]
 fn the_tour_links_to_every_lesson() {
-    let tour = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/tour");
+    let tour = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/learn");
     let pages = std::fs::read_dir(tour)
         .unwrap()
         .filter_map(|it| std::fs::read_to_string(it.ok()?.path()).ok());

@@ -1,7 +1,7 @@
 //! Rejects a few words that have a standard equivalent in distributed systems.
 //!
 //! Good English cannot be linted, so the list only has words that are wrong wherever they appear.
-//! It applies to the comments, strings and identifiers of source files.
+//! It applies to the comments, strings and identifiers of source files, and to the documentation.
 
 use crate::tidy::Diagnostic;
 use crate::tidy::tree::RepoFile;
@@ -20,7 +20,7 @@ const BANNED: &[(&str, &str)] = &[
     ("start line", "command line"),
 ];
 
-const EXTENSIONS: &[&str] = &[".rs", ".js", ".py", ".go", ".sh"];
+const EXTENSIONS: &[&str] = &[".rs", ".js", ".py", ".go", ".sh", ".md"];
 
 pub(super) fn check(file: &RepoFile) -> Vec<Diagnostic> {
     let is_source = EXTENSIONS.iter().any(|extension| file.path.ends_with(extension));
@@ -68,7 +68,7 @@ mod tests {
             ("a.rs", "struct LateFounder;", 1),
             ("a.py", "def check_start_line(): pass", 1),
             ("a.rs", "// We recommend their index for every node.", 0),
-            ("a.md", "It waits for ever.", 0),
+            ("a.md", "It waits for ever.", 1),
         ] {
             assert_eq!(super::check(&tree(&[(path, text)]).files[0]).len(), count, "{text}");
         }

@@ -170,7 +170,7 @@ fn advise(restored: &Restored, count: usize, bump: RevisionBump, path: &Path) {
         note!(
             "Revisions were raised by {bump}, and all earlier revisions are compacted. \
              Revisions will still be reused if the old cluster advanced by more than that after \
-             this snapshot, which any restore or recovery can cause (see docs/guides/backup.md)."
+             this snapshot, which any restore or recovery can cause (see docs/operate/backup.md)."
         );
     } else if !path.is_dir() {
         note!(

@@ -1,4 +1,4 @@
-//! Lists the known differences from etcd. docs/etcd/differences.md explains them.
+//! Lists the known differences from etcd. docs/reference/etcd-compatibility.md explains them.
 
 /// A combination of a client (etcdctl or ours) and a server (etcd or ours).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

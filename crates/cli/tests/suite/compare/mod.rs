@@ -3,8 +3,8 @@
 //!
 //! The output of etcdctl with etcd is the reference. The other three combinations must produce the
 //! same output and exit codes. Each combination starts with fresh servers, so that even the
-//! revisions match. `known.rs` lists the known differences, and docs/etcd/differences.md explains
-//! them.
+//! revisions match. `known.rs` lists the known differences, and
+//! docs/reference/etcd-compatibility.md explains them.
 //!
 //! `TRIMARAN_ETCD` is the path of etcd, and etcdctl must be in the same directory.
 //! `cargo xtask interop etcd` uses 3.7, and our client must match that etcdctl in every example.
@@ -30,7 +30,7 @@ const FORMATS: &str = include_str!("formats.txt");
 const THREE: &str = include_str!("three.txt");
 const USERS: &str = include_str!("users.txt");
 /// The documented differences.
-const PAGE: &str = include_str!("../../../../../docs/etcd/differences.md");
+const PAGE: &str = include_str!("../../../../../docs/reference/etcd-compatibility.md");
 
 #[test]
 #[ignore = "needs etcd"]
@@ -82,7 +82,7 @@ fn every_known_difference_from_etcd_is_documented() {
     for example in known::KNOWN {
         assert!(
             PAGE.contains(&format!("`{example}`")),
-            "docs/etcd/differences.md is missing `{example}`"
+            "docs/reference/etcd-compatibility.md is missing `{example}`"
         );
     }
     let examples: Vec<Example> =

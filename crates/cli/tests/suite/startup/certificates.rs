@@ -131,8 +131,8 @@ fn a_waiting_member_with_a_valid_certificate_reports_one_problem_with_a_working_
     assert!(!log.contains("own peer certificate"), "{log}");
 }
 
-/// Covers the two procedures in docs/guides/addresses.md. The other members keep running with their
-/// old flags.
+/// Covers the two procedures in docs/operate/membership.md. The other members keep running with
+/// their old flags.
 #[test]
 #[ignore = "long"]
 fn a_member_moves_under_tls_after_member_update_or_with_a_certificate_for_both_addresses() {

@@ -1,4 +1,4 @@
-//! Runs a single attempt of a health check (docs/decisions/0082-probes.md). Scheduling and
+//! Runs a single attempt of a health check (docs/design/apis.md). Scheduling and
 //! thresholds are handled elsewhere.
 //!
 //! `http`, `grpc` and `script` implement the check types. All connections are opened by `connect`,

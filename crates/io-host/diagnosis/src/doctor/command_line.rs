@@ -100,7 +100,7 @@ pub(super) fn of_members(cluster: &ClusterFacts) -> Found {
     Some(found)
 }
 
-const SEE_TLS: &str = "reissue the certificate; see docs/guides/tls.md";
+const SEE_TLS: &str = "reissue the certificate; see docs/deploy/tls.md";
 
 fn findings(errors: Option<&[String]>, impact: &str, usual_hint: &str) -> Found {
     let finding = |error: &String| {

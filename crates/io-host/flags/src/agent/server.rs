@@ -100,7 +100,7 @@ fn resolve(
     if !has_node(&data_dir) && home.join("raft").exists() {
         return Err(format!(
             "{} contains Consul server data, which Trimaran cannot read\n  \
-             try: use a different data_dir, and see docs/consul/move.md to migrate the data",
+             try: use a different data_dir, and see docs/migrate/consul.md to migrate the data",
             home.display()
         ));
     }

@@ -275,7 +275,7 @@ fn resolve_http(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<()
 const ZOO_CFG_HINT: &str = "\n  \
      or, if you cannot add flags: set TRIMARAN_INSECURE=true in the service's environment; or \
      in zoo.cfg, set clientPortAddress=127.0.0.1, use secureClientPort for remote clients, and \
-     set sslQuorum=true for an ensemble (see docs/zookeeper/security.md)";
+     set sslQuorum=true for an ensemble (see docs/migrate/zookeeper-config.md)";
 
 /// Rejects non-loopback listeners that do not authenticate their callers.
 fn check_exposure(config: &ServerConfig) -> Result<(), String> {

@@ -121,7 +121,7 @@ pub(crate) const FLAGS: &[(&str, Treatment)] = &[
         "max-concurrent-streams",
         Ignored(
             "streams are limited by a per-client memory budget instead; see \
-             docs/reference/bounds.md",
+             docs/reference/limits.md",
         ),
     ),
     (

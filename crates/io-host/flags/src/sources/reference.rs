@@ -10,26 +10,28 @@ const CRATE: &str = env!("CARGO_MANIFEST_DIR");
 
 const ETCD: &str = "# etcd flags
 
-This page lists how Trimaran handles each server flag in etcd 3.5 to 3.7. The same rules apply to the flag's environment variable
-(`ETCD_DATA_DIR` for `--data-dir`) and to its key in `--config-file`. `--experimental-NAME` is handled like `--NAME`, and CamelCase names
-are feature gates.
+This page lists how Trimaran handles each server flag in etcd 3.5 to 3.7. The same rules apply to
+the flag's environment variable (`ETCD_DATA_DIR` for `--data-dir`) and to its key in
+`--config-file`. `--experimental-NAME` is handled like `--NAME`, and CamelCase names are feature
+gates.
 
-Values that do not enable anything, such as `false`, `--proxy off` or `--logger zap`, are always accepted without a warning.
-Unknown keys and environment variables that look misspelled produce a warning. `allowed-cn` and `allowed-hostname` are not supported for
-clients.";
+Values that do not enable anything, such as `false`, `--proxy off` or `--logger zap`, are always
+accepted without a warning. Unknown keys and environment variables that look misspelled produce a
+warning. `allowed-cn` and `allowed-hostname` are not supported for clients.";
 
 const ZOOKEEPER: &str = "# ZooKeeper settings
 
-This page lists how Trimaran handles each `zoo.cfg` key and system property. [Start from a zoo.cfg](../zookeeper/configuration.md)
-explains where they are read from. `*` matches any text.";
+This page lists how Trimaran handles each `zoo.cfg` key and system property. [Reuse a ZooKeeper
+configuration](../migrate/zookeeper-config.md) explains where they are read from. `*` matches any
+text.";
 
 const CONSUL: &str = "# Consul settings
 
 This page lists how Trimaran handles each Consul configuration key and its corresponding flag.
-[Flags and configuration files](../consul/configuration.md) explains how they are read.";
+[Reuse a Consul configuration](../migrate/consul-config.md) explains how they are read.";
 
 const INTRODUCTION: &str = "
-To [check your own settings](../guides/doctor.md#check-a-start-line), run `trimaran doctor -- COMMAND_LINE`.
+To [check your own settings](../operate/monitoring.md), run `trimaran doctor -- COMMAND_LINE`.
 
 <!-- This page is generated. After changing a table of settings, run `cargo xtask fix`. -->
 ";

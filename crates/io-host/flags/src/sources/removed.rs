@@ -24,7 +24,7 @@ pub(super) const REMOVED: [RemovedFlag; 7] = [
         advice: "anonymous writes could block the other APIs. A closed cluster now serves etcd keys \
              only to authenticated users\n  \
              try: before you upgrade, create users for your etcd clients and run `trimaran auth \
-             enable`, then remove this setting (see docs/guides/users.md)",
+             enable`, then remove this setting (see docs/deploy/users.md)",
     },
     RemovedFlag { name: "quorums", value_name: Some("ELECT/COMMIT"), advice: QUORUMS },
     RemovedFlag { name: "votes", value_name: Some("NAME=NUMBER,…"), advice: QUORUMS },

@@ -1,5 +1,5 @@
 //! Assigns sequence numbers to client writes, so that the proxy's retries are applied only once
-//! (decision 0031).
+//! (docs/design/requests.md).
 //!
 //! A writer belongs to one caller and one shard, and has at most one write in flight. If the shard
 //! map is unknown, a writer may be used for the wrong shard. That shard sees a gap in the sequence

@@ -1,5 +1,5 @@
 //! Ensures that all calls go to the same cluster, until that cluster is replaced
-//! (docs/decisions/0090-startup.md).
+//! (docs/design/membership.md).
 //!
 //! A server process never changes clusters, so checking the identity once per connection is enough
 //! to guarantee that no call reaches another cluster.

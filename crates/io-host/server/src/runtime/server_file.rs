@@ -1,5 +1,5 @@
 //! Keeps a running node in sync with the `server.N` lines of its `zoo.cfg`
-//! (docs/decisions/0077-server-list.md).
+//! (docs/design/apis.md).
 
 use crate::auth::probe::Probe;
 use crate::error::ServerError;

@@ -1,4 +1,4 @@
-//! Serves the etcd JSON API under `/v3/` (docs/decisions/0059-json-gateway.md).
+//! Serves the etcd JSON API under `/v3/` (docs/design/apis.md).
 //!
 //! Each call is translated to gRPC and sent over an in-memory HTTP/2 connection. The host (the
 //! server or the proxy) serves it like a network connection from the same client, so permissions,

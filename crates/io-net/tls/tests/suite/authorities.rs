@@ -71,7 +71,7 @@ fn generated_chains_are_verified_like_openssl() {
                 let mut chain = chain(intermediates);
                 change(&mut chain[level]);
                 let dir = issue("chain-generated", &chain);
-                // These exceptions are documented in the table in `docs/guides/tls.md`.
+                // These exceptions are documented in the table in `docs/deploy/tls.md`.
                 let expected = match name {
                     "anyExtendedKeyUsage" => [true; 2],
                     "cRLSign" if level == leaf => [true; 2],

@@ -1,5 +1,5 @@
 //! Detects when the cluster that a proxy or agent follows has been replaced by another one
-//! (docs/decisions/0090-startup.md).
+//! (docs/design/membership.md).
 //!
 //! A client must switch to a restored cluster without being restarted, but a single wiped server
 //! must not pull it away from its current cluster.

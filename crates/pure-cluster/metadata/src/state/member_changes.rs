@@ -7,7 +7,7 @@
 //! vote twice in one term, or help elect a leader that is missing committed entries. A single entry
 //! therefore retires that ID, and transfers the name, addresses, role and shards to a new one. The
 //! successor joins the existing groups, and never bootstraps any of them (I162). See
-//! docs/decisions/0067-replacing-an-emptied-member.md.
+//! docs/design/repair.md.
 
 use super::change::Change;
 use super::risks::v1;

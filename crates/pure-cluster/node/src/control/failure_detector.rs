@@ -27,7 +27,7 @@
 //!
 //! An open connection may deliver late, but it never loses data. Messages are therefore
 //! retransmitted only when a connection is replaced, never on a timer
-//! (docs/decisions/0034-late-is-not-lost.md). Either direction can be affected:
+//! (docs/design/replication.md). Either direction can be affected:
 //!
 //! ```text
 //!   this node --request--> peer     the driver reports the replacement (`Event::FramesLost`)

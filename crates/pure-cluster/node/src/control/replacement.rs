@@ -16,7 +16,7 @@
 //!   wiped node halts, discards its data directory, and rejoins under the new ID
 //! ```
 //!
-//! See docs/decisions/0067-replacing-an-emptied-member.md for the full safety argument.
+//! See docs/design/repair.md for the full safety argument.
 
 use crate::event::{self, Action, AutomaticStep, Note, ReplacementObstacle, Response};
 use crate::host::ReplicaHost;

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 ///
 /// The `startup` crate decides whether a node bootstraps a cluster, joins one, or may run at a new
 /// address. The lane can already be running while those decisions are pending. See
-/// docs/decisions/0090-startup.md.
+/// docs/design/membership.md.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct StartStatus {
     /// True if the data directory may be a copy of another node's. A fenced lane does not
@@ -30,7 +30,7 @@ pub struct StartStatus {
 }
 
 /// A measure of how recent a data directory is, used to tell it apart from an older copy. See
-/// docs/decisions/0091-addresses.md.
+/// docs/design/membership.md.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Progress {
     /// The sequence number of the most recent startup, or 0 if unknown.

@@ -1,5 +1,5 @@
 //! An adaptive failure detector that learns a timeout for each peer
-//! (docs/decisions/0063-adaptive-failure-detector.md).
+//! (docs/design/elections.md).
 //!
 //! A fixed election timeout has to allow for the slowest network and disk that the cluster might
 //! run on, so failover on healthy hardware takes longer than necessary. This detector measures each

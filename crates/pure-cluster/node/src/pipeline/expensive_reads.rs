@@ -1,5 +1,5 @@
 //! Queues reads that are too expensive for the event loop, and runs them on snapshots in background
-//! jobs (docs/decisions/0099-costly-reads.md).
+//! jobs (docs/design/resources.md).
 //!
 //! A snapshot keeps alive all the data that later writes overwrite. To limit this memory, a read
 //! takes its snapshot only when a job slot is available. Until then it waits as an admitted request

@@ -11,7 +11,7 @@
 //!   different entries, they ignore each other. A replica that conflicts with a quorum has
 //!   diverged, and its node stops serving.
 //!
-//! See docs/decisions/0015-healing.md.
+//! See docs/design/repair.md.
 
 use super::Replica;
 use crate::event::{Action, Class, Note};

@@ -616,7 +616,7 @@ pub struct Queues {
     pub memory: ReplicaMemory,
 }
 
-/// The estimated memory usage of replicas, in bytes. The parts do not overlap.
+/// The estimated memory usage of replicas, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct ReplicaMemory {
     /// The current keys, small values and sessions, and their indexes.

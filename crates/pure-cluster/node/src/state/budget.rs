@@ -8,7 +8,7 @@
 //! have separate budgets. The remaining work is postponed to a dedicated turn that runs after the
 //! messages have been sent, so heartbeats, timers and other keyspaces can run in between.
 //!
-//! See docs/decisions/0070-meter.md.
+//! See docs/design/resources.md.
 
 use super::machine::GroupMachine;
 use crate::request::StateQuery;

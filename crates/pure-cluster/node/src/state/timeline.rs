@@ -1,7 +1,7 @@
 //! Detects replicas that have committed different entries at the same index.
 //!
 //! Consensus makes this impossible, unless a node's disk was rolled back and the node voted before
-//! the rollback was noticed. See docs/decisions/0015-healing.md.
+//! the rollback was noticed. See docs/design/repair.md.
 //!
 //! A *timeline* lists the leaderships whose entries a replica has applied, similar to the timeline
 //! history in `PostgreSQL` or the leader epochs in Kafka. Two logs can only diverge at the start of

@@ -1,5 +1,5 @@
 //! Reads and writes etcd's storage format: a bbolt database with separate buckets for key versions,
-//! leases, users and roles (docs/decisions/0058-etcd-files.md).
+//! leases, users and roles (docs/design/apis.md).
 //!
 //! `read` and `write` handle bbolt pages, and `schema` and `users` define the records that etcd
 //! stores in them. `log` checks that a stopped member's database includes every entry in its

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Recovery uses all readable data: the newest intact checkpoints, and the intact parts of damaged
-//! and quarantined logs. See docs/decisions/0102-recovery-from-damaged-logs.md.
+//! and quarantined logs. See docs/design/repair.md.
 //!
 //! The lost majority may have acknowledged writes that no survivor has. There is no way to detect
 //! this, so recovery is never automatic. The old directories are not modified. The new cluster gets

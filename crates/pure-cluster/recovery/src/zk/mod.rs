@@ -1,5 +1,5 @@
 //! Reads and writes ZooKeeper's storage format: a snapshot and the transaction logs that follow it
-//! (docs/decisions/0061-zookeeper.md).
+//! (docs/design/apis.md).
 //!
 //! `jute` decodes individual fields, `snapshot` and `log` parse the two file formats, and
 //! `database` holds the tree while it is being read. `export` writes the files.

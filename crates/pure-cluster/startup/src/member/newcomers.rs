@@ -1,6 +1,6 @@
 //! Responds to queries from nodes that have no data. The response tells the node which member it
 //! is. If it is not a member yet and this member's configuration admits it, it is added. See
-//! docs/decisions/0077-server-list.md.
+//! docs/design/apis.md.
 
 use crate::action::StartProblem;
 use crate::config::{AdmittedPeers, Return, are_local, overlap};

@@ -1,4 +1,4 @@
-//! Read consistency levels and session tokens (see `docs/reference/consistency.md`). Uses only the
+//! Read consistency levels and session tokens (see `docs/reference/guarantees.md`). Uses only the
 //! identifiers and the codec from this crate.
 
 mod encode;

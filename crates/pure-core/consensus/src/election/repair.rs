@@ -89,7 +89,7 @@
 //!        does not respond    n2 must wait, because it may have voted for n3 in any term
 //! ```
 //!
-//! `docs/decisions/0015-healing.md` gives the argument for Raft in more detail.
+//! `docs/design/repair.md` gives the argument for Raft in more detail.
 
 use crate::contract::Status;
 use crate::members::Members;

@@ -55,7 +55,7 @@ impl Inherited {
     ///
     /// A stale entry must not be chosen now. A deposed leader created it from state that may have
     /// changed under its successor, such as a lease or the membership
-    /// (`docs/decisions/0032-paxos-order.md`).
+    /// (`docs/design/replication.md`).
     pub(super) fn proposals(&self, last: Place) -> impl Iterator<Item = (Index, Option<&Entry>)> {
         let mut led = last.ballot;
         self.0.range(last.index.next()..).map(move |(index, (accepted, entry))| {

@@ -3,7 +3,7 @@
 //!
 //! The `input`, `reply`, `filter` and `call` modules are shared, and `format` renders catalog
 //! entries as JSON. The remaining modules each implement the endpoints under one path. Unsupported
-//! features return status 501 with an explanation (docs/consul/differences.md).
+//! features return status 501 with an explanation (docs/reference/consul-compatibility.md).
 
 mod acl;
 mod agent;

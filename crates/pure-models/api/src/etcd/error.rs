@@ -276,7 +276,8 @@ statuses! {
 // in etcd.
 statuses! {
     OWN, "trimaran: ";
-    /// A large value is damaged in every copy that this member can reach (docs/guides/damage.md).
+    /// A large value is damaged in every copy that this member can reach
+    /// (docs/recover/damaged-disk.md).
     VALUE_UNREADABLE = Unavailable as ValueUnreadable,
         "a value cannot be read from a replica's disk or from its peers; see `trimaran doctor`";
     /// The replica was removed from this member while a read was waiting for the disk.

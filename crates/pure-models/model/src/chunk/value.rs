@@ -1,4 +1,4 @@
-//! Large values that do not have to be kept in memory (docs/decisions/0085-values-on-disk.md).
+//! Large values that do not have to be kept in memory (docs/design/storage.md).
 //!
 //! The state only holds a [`ValueHandle`], which consists of a name, a length and a checksum. These
 //! are immutable and identical on all replicas. The location of the bytes is local to each node,

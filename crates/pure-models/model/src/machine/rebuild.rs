@@ -1,5 +1,5 @@
 //! The phases that shards go through when their keyspace is rebuilt into new groups
-//! (docs/decisions/0086-rebuilds.md).
+//! (docs/design/sharding.md).
 //!
 //! ```text
 //!   old shard    Open --> Sealed: no writes --> Retired: no reads

@@ -1,5 +1,5 @@
 //! Measures the work done by a request and the size of its response, for all data models
-//! (docs/decisions/0070-meter.md).
+//! (docs/design/resources.md).
 //!
 //! One unit of work corresponds to reading or copying one byte, and takes roughly a nanosecond. All
 //! costs are constants, so every replica computes the same totals and rejects the same commands.

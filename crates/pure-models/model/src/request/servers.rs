@@ -1,5 +1,5 @@
 //! Represents the cluster membership as a list of numbered servers, which is how ZooKeeper
-//! operators and clients view and change it (docs/decisions/0077-server-list.md).
+//! operators and clients view and change it (docs/design/apis.md).
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -1,5 +1,5 @@
 //! The format used to copy a shard's data to the new shards of a rebuilt keyspace
-//! (docs/decisions/0086-rebuilds.md).
+//! (docs/design/sharding.md).
 //!
 //! Unlike the contents of a chunk, each item is self-contained, so the items of one shard can be
 //! distributed across several shards.

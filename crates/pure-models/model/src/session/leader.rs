@@ -7,7 +7,7 @@
 //!
 //! A leader that inherits sessions therefore starts by logging an entry that fixes the start time
 //! of their TTLs. It also logs the first renewal of each inherited session, but not later renewals
-//! (docs/decisions/0033-lease-time.md).
+//! (docs/design/requests.md).
 
 use super::table::Sessions;
 use super::time::{SessionQuery, SessionStatus};

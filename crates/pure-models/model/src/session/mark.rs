@@ -1,5 +1,5 @@
 //! Tags session IDs in a sharded keyspace with the permissions of the user who created the session
-//! (docs/decisions/0030-leases-in-other-shards.md).
+//! (docs/design/sharding.md).
 //!
 //! ```text
 //! id   0 | 47 random bits | 16-bit hash of the random bits and the permissions fingerprint

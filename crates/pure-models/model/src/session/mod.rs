@@ -3,7 +3,7 @@
 //!
 //! [`Sessions`] is the replicated part. A data model keeps it in its state and updates it when
 //! applying commands. [`SessionLeader`] only runs on the leader, where it tracks deadlines, serves
-//! renewals and requests the resulting log entries (docs/decisions/0033-lease-time.md).
+//! renewals and requests the resulting log entries (docs/design/requests.md).
 
 mod leader;
 mod mark;

@@ -1,5 +1,5 @@
 //! Model-checks a single replica's disk while it installs checkpoints
-//! (docs/decisions/0092-installed-checkpoints.md).
+//! (docs/design/storage.md).
 //!
 //! The model explores every interleaving of two installs, local checkpoints, appends, syncs, log
 //! releases and crashes, with any combination of damaged manifests. Unlike the worlds, it does not

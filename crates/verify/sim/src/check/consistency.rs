@@ -1,5 +1,5 @@
 //! Checks each read against the definition of the consistency level that its response reported
-//! (docs/reference/consistency.md).
+//! (docs/reference/guarantees.md).
 //!
 //! The checker uses only what clients observed, namely the version of each key, which increases
 //! with every write. It ignores log indexes and session tokens, because they are the mechanism

@@ -1,4 +1,4 @@
-//! TTL timers that run on log time (docs/decisions/0033-lease-time.md).
+//! TTL timers that run on log time (docs/design/requests.md).
 
 use std::collections::BTreeMap;
 

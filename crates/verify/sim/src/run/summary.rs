@@ -113,7 +113,8 @@ fn write_row(f: &mut fmt::Formatter<'_>, label: &str, counts: &[(&str, u64)]) ->
     if line.len() > LABEL_COLUMNS { writeln!(f, "{line}") } else { Ok(()) }
 }
 
-/// Returns the main guarantees that a run checks. See docs/internals/checkers.md for the full list.
+/// Returns the main guarantees that a run checks. See docs/design/verification.md for the full
+/// list.
 fn guarantees(params: &Params) -> Vec<&'static str> {
     let mut all = vec![
         "No acknowledged write was lost.",

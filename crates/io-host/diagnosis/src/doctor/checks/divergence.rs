@@ -30,7 +30,7 @@ pub(super) fn differ(cluster: &ClusterFacts) -> Found {
         // The majority is not necessarily right: a single member may have writes that the others
         // have lost.
         let hint = "keep a copy of the data directory from each side before doing anything else (see \
-             docs/guides/damage.md)";
+             docs/recover/damaged-disk.md)";
         Severity::Critical.finding(problem, impact, hint)
     });
     Some(findings.collect())

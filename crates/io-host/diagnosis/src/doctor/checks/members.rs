@@ -265,12 +265,12 @@ fn finding_for_error(node: &NodeHealth, error: StatusError<'_>, is_led: bool) ->
             "the cluster has lost acknowledged writes because other members voted with stale \
              data or empty disks; this member may have the only copy",
             "keep the member's data directory. Stop the member, and extract its writes with \
-             `trimaran recover quorum DIR --into NEW` (see docs/guides/damage.md)",
+             `trimaran recover quorum DIR --into NEW` (see docs/recover/damaged-disk.md)",
         ),
         MemberCondition::LogDamaged if !is_led => finding(
             "the log cannot be repaired until the other members elect a leader",
             "start all other members. If most of them have lost data, waiting will not help; \
-             keep all data directories and see docs/guides/damage.md",
+             keep all data directories and see docs/recover/damaged-disk.md",
         ),
         MemberCondition::LogDamaged => finding(
             "the member does not contribute to fault tolerance until it has copied the missing \
@@ -288,7 +288,7 @@ fn finding_for_error(node: &NodeHealth, error: StatusError<'_>, is_led: bool) ->
             "the member cannot become a voter until the other members elect a leader",
             "start all other members. If most of their disks were wiped, waiting will not help; \
              recover from a surviving data directory or a backup \
-             (docs/guides/lost-majority.md). To start over with an empty cluster, stop all \
+             (docs/recover/lost-quorum.md). To start over with an empty cluster, stop all \
              members and wipe all their data directories before starting any of them",
         ),
         MemberCondition::NoVote => finding(
@@ -402,9 +402,9 @@ mod tests {
         let mut some = nodes(3);
         some[0].status.as_mut().unwrap().errors =
             vec!["this member lost part of its log and is left out".into()];
-        assert!(!errors(&cluster(some.clone())).unwrap()[0].hint.contains("damage.md"));
+        assert!(!errors(&cluster(some.clone())).unwrap()[0].hint.contains("damaged-disk.md"));
         some.iter_mut().for_each(|node| node.status.as_mut().unwrap().leader = 0);
-        assert!(errors(&cluster(some)).unwrap()[0].hint.contains("damage.md"));
+        assert!(errors(&cluster(some)).unwrap()[0].hint.contains("damaged-disk.md"));
     }
 
     /// Regression test: with two of three disks stalled, `doctor` advised stopping those members,

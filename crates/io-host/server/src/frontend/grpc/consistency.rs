@@ -1,5 +1,5 @@
 //! The gRPC metadata that carries a call's consistency levels and session token
-//! (docs/reference/consistency.md).
+//! (docs/reference/guarantees.md).
 
 use api::etcd::error::Status;
 use base::consistency::{Consistency, ConsistencyError, Level, Positions, SessionToken};

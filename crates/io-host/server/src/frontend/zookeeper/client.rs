@@ -92,9 +92,9 @@ struct Client<'a> {
 /// Tracks the pings that the lane has not responded to yet.
 ///
 /// Any bytes from the server extend the client's trust in its session, so the lane only produces
-/// output while the session is confirmed (decision 0061). Encoding a reply on a converter thread
-/// can take arbitrarily long, by which time the confirmation may be stale. Output that was delayed
-/// this way is therefore held until the lane responds to a new ping.
+/// output while the session is confirmed (docs/design/apis.md). Encoding a reply on a converter
+/// thread can take arbitrarily long, by which time the confirmation may be stale. Output that was
+/// delayed this way is therefore held until the lane responds to a new ping.
 #[derive(Default, Debug)]
 struct Pings {
     unanswered: usize,

@@ -1,5 +1,5 @@
 //! Presents the members as a ZooKeeper-style list of numbered servers, and applies changes to that
-//! list. See docs/decisions/0077-server-list.md.
+//! list. See docs/design/apis.md.
 //!
 //! A ZooKeeper `reconfig` can add, remove and demote several servers in a single call. Doing all of
 //! that at once could leave a group without a quorum that has its data. A reconfiguration therefore

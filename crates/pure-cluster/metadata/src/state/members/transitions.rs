@@ -1,5 +1,5 @@
 //! Tracks the membership changes that the groups have not carried out yet. See
-//! docs/decisions/0088-transitions.md.
+//! docs/design/membership.md.
 //!
 //! ```text
 //!   Join, Promote, Vote, Replace, Remove --> in transition --all groups have committed--> Followed

@@ -3,7 +3,7 @@
 //!
 //! Every change was planned against a state that may be stale by the time it is applied, and
 //! checking each kind of change separately misses unanticipated combinations. Instead, a change is
-//! applied to a copy of the state, and the result is checked. See docs/decisions/0089-risks.md.
+//! applied to a copy of the state, and the result is checked. See docs/design/membership.md.
 
 pub(super) mod v1;
 

@@ -1,4 +1,4 @@
-//! Rebuilds a keyspace by copying it into a new set of shards (docs/decisions/0086-rebuilds.md).
+//! Rebuilds a keyspace by copying it into a new set of shards (docs/design/sharding.md).
 //!
 //! Three operations cannot be expressed as an entry in an existing log: changing the number of
 //! shards, restoring a backup, and recovering a shard that has lost its quorum. All three work the

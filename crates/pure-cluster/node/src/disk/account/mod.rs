@@ -15,7 +15,7 @@
 //! accounted for. The file is deleted when an operation that frees space needs it, and is recreated
 //! afterwards.
 //!
-//! See docs/decisions/0093-space.md.
+//! See docs/design/resources.md.
 
 pub(super) mod state;
 

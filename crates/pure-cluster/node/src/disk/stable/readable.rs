@@ -188,7 +188,7 @@ pub(crate) fn usable_slots<'a>(
     for (entry, accepted) in slots {
         if entry.index > committed {
             // A later proposer did not learn about a stale slot, so that slot was never chosen
-            // (docs/decisions/0032).
+            // (docs/design/replication.md).
             let is_stale = mutant!(StaleSlotRecovered, accepted < leadership, false);
             // The proposer of this slot may have proposed a different entry for the previous slot.
             let is_detached = previous.is_some_and(|(it, it_accepted)| {

@@ -18,7 +18,7 @@ use model::value::ValueChunk;
 const ONE_COPY_VOTERS_MIN: usize = 3;
 
 /// The number of copies that a node keeps of each of a group's value chunks. See
-/// docs/decisions/0094-one-copy.md.
+/// docs/design/storage.md.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Copies {
     One = 1,

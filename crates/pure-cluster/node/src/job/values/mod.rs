@@ -2,7 +2,7 @@
 //!
 //! Large values are kept on disk instead of in memory, packed into immutable files called *value
 //! chunks*. The state machine only holds a handle with the location of each value. See
-//! docs/decisions/0085-values-on-disk.md.
+//! docs/design/storage.md.
 
 mod check;
 mod chunks;

@@ -11,7 +11,7 @@
 //! - The log does not lead to the checkpoint, and the missing restore record is written.
 //! - Entries after the checkpoint are missing, so the log is damaged.
 //!
-//! See docs/decisions/0092-installed-checkpoints.md.
+//! See docs/design/storage.md.
 
 use super::error::BootError;
 use super::members::MemberSources;
@@ -290,7 +290,7 @@ impl LogOpener<'_> {
 }
 
 /// The relationship between a group's log and its checkpoint. See
-/// docs/decisions/0092-installed-checkpoints.md.
+/// docs/design/storage.md.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Continuity {
     /// The log starts at the checkpoint, or contains the entries that the checkpoint was built

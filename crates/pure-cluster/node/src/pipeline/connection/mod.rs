@@ -1,5 +1,5 @@
 //! Ordered client connections, which provide ZooKeeper's ordering guarantees ([`ClientInput`],
-//! docs/decisions/0061-zookeeper.md).
+//! docs/design/apis.md).
 //!
 //! A ZooKeeper client pipelines its requests. It relies on them executing in order, and on
 //! receiving a watch event before any response that reflects the change. The request pipeline

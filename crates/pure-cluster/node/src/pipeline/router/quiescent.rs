@@ -1,5 +1,5 @@
 //! Serves linearizable reads from quiescent shards without waking them
-//! (docs/decisions/0057-many-shards.md).
+//! (docs/design/sharding.md).
 //!
 //! An idle shard *quiesces*: its replicas agree on a log position and stop their heartbeats and
 //! timers. A regular read index would wake the shard, which is expensive when a range read covers

@@ -6,7 +6,7 @@
 //! extend, subject to the node's memory budget. Followers keep a backlog too, because one of them
 //! may be the leader by the time the member returns.
 //!
-//! See docs/decisions/0094-one-copy.md.
+//! See docs/design/storage.md.
 
 use super::ReplicatedLog;
 use base::{Index, NodeId};

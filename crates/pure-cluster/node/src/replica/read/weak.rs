@@ -1,5 +1,5 @@
 //! Handles reads that accept a weak consistency level, or that limit how long they wait for a
-//! level. See docs/reference/consistency.md.
+//! level. See docs/reference/guarantees.md.
 //!
 //! A replica verifies each level using only local information:
 //!

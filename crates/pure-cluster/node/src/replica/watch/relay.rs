@@ -11,7 +11,7 @@
 //!
 //! Opening a watch and reporting progress both require the shard's current revision. The relay
 //! obtains it with a non-blocking poll that is sent after the request arrives. See
-//! docs/decisions/0055-relayed-watches.md.
+//! docs/design/requests.md.
 
 use super::cohorts::CohortId;
 use super::{Notifier, WatchStart, Watches};

@@ -1,4 +1,4 @@
-//! Tracks agent heartbeats and applies agent updates (docs/decisions/0079-agent.md).
+//! Tracks agent heartbeats and applies agent updates (docs/design/apis.md).
 
 use super::{Catalog, presences};
 use crate::acl::Resource;

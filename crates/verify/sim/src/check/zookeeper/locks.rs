@@ -5,7 +5,7 @@ use super::history::History;
 use super::log::Log;
 
 /// Checks that no session expires while its client still trusts it
-/// (docs/decisions/0061-zookeeper.md).
+/// (docs/design/apis.md).
 pub(super) fn check_trust(history: &History, log: &Log) -> Result<(), String> {
     for connection in &history.connections {
         let Some(id) = connection.session.map(|it| it.id) else { continue };

@@ -1,5 +1,5 @@
 //! The episodes in which a member's data directory is cloned. They avoid the cases that
-//! docs/decisions/0091-addresses.md lists as undetectable.
+//! docs/design/membership.md lists as undetectable.
 
 use super::episodes::{disturb, pause};
 use super::fleet::{EpisodeResult, Fleet, GroundTruth, Provenance};

@@ -1,5 +1,5 @@
 //! The reference model of the Consul data model, based on the Consul HTTP API documentation and
-//! docs/consul/differences.md.
+//! docs/reference/consul-compatibility.md.
 //!
 //! The model does not compute query indexes, which are only constrained by the revisions at which
 //! results change. Only key-value rows have a key, and a `Rejection::Conflict` has no message.

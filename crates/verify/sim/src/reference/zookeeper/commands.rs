@@ -97,7 +97,7 @@ impl ZooKeeperModel {
         let owner = self.zxid().next();
         self.sessions.insert(id, Session { secret: secret.clone(), timeout_ms, owner });
         // The leader extends the timeout by an eighth, up to one second
-        // (docs/decisions/0061-zookeeper.md).
+        // (docs/design/apis.md).
         self.timers.start(id, timeout_ms + (timeout_ms / 8).min(1000), self.log_time);
         self.notify(Event::Detached { id }, "/");
         Ok(Outcome::Connected { id, timeout_ms })

@@ -1,5 +1,5 @@
 //! The reference model of the ZooKeeper data model, based on the ZooKeeper Programmer's Guide and
-//! docs/zookeeper/differences.md.
+//! docs/reference/zookeeper-compatibility.md.
 
 mod commands;
 mod read;

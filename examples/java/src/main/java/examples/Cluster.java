@@ -24,7 +24,6 @@ import java.util.function.Supplier;
 final class Cluster {
   private Cluster() {}
 
-  // ANCHOR: connect
   /** Configures a client for the members in TRIMARAN_ENDPOINTS, or for `trimaran dev` by default. */
   static ClientBuilder builder() {
     String endpoints =
@@ -52,9 +51,7 @@ final class Cluster {
       return next.newCall(method, options);
     }
   }
-  // ANCHOR_END: connect
 
-  // ANCHOR: retry
   /**
    * Repeats a request while it fails with a transient error, up to 20 times. A write that failed in
    * this way may still have been applied, so the request must be safe to repeat.
@@ -85,7 +82,6 @@ final class Cluster {
     ErrorCode code = EtcdExceptionFactory.toEtcdException(error).getErrorCode();
     return code == ErrorCode.UNAVAILABLE || code == ErrorCode.DEADLINE_EXCEEDED;
   }
-  // ANCHOR_END: retry
 
   static ByteSequence bytes(String text) {
     return ByteSequence.from(text, UTF_8);

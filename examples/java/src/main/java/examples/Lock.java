@@ -19,7 +19,6 @@ import java.util.Scanner;
  * that it still holds the lock.
  */
 public final class Lock {
-  // ANCHOR: lock
   public static void main(String[] args) throws Exception {
     // Closing the lease revokes it, which releases the lock.
     try (Client client = Cluster.builder().build();
@@ -49,7 +48,6 @@ public final class Lock {
       System.out.println("wrote the report");
     }
   }
-  // ANCHOR_END: lock
 
   private static String readReport() {
     System.out.println("type the report and press Enter");

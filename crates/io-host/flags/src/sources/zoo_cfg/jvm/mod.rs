@@ -24,7 +24,7 @@ pub const USE_JAVA_WRAPPER: &str = "start the server with ZooKeeper's own startu
      `java` wrapper by setting JAVA_HOME=/usr/lib/trimaran, or JAVA=/usr/lib/trimaran/bin/java \
      in Debian's `environment` file (the release archive installs the wrapper under \
      /usr/local). The wrapper receives all options from the script. Set TRIMARAN_DOCTOR=true \
-     for a dry run (see docs/zookeeper/configuration.md)";
+     for a dry run (see docs/migrate/zookeeper-config.md)";
 
 /// The variables that the JVM reads before its command line. The command line overrides them.
 const LEADING_VARIABLES: [&str; 2] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS"];

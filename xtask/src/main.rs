@@ -32,6 +32,9 @@ Additional checks:
                          (the default), dashboard, etcd, examples, playground or zookeeper, or one of these
                          suites that require root: arm, consul, helm, kubernetes, packages, patroni,
                          prometheus, setups, systemd
+  interop linearizability [FLAGS]
+                         Check the histories of real etcd, ZooKeeper and Consul clients with Porcupine while
+                         injecting faults; see `interop linearizability --help`
   mutants [--write] [NAME]...
                          Check that the tests detect the named mutants (deliberate bugs), or all of them.
                          --write saves the seeds that detected them, to speed up the next run
@@ -88,6 +91,7 @@ fn run(args: &[&str]) -> Result {
         ["upgrade"] => check::upgrade::run(None),
         ["upgrade", "--old", program] => check::upgrade::run(Some(program)),
         ["interop"] | ["interop", "clients"] => check::interop::clients(),
+        ["interop", "linearizability", args @ ..] => check::interop::linearizability::run(args),
         ["interop", name, flags @ ..] => check::interop::program(name, flags),
         ["dist", args @ ..] => dist::run(args),
         ["mutants", args @ ..] => mutants::run(args),

@@ -4,6 +4,8 @@
 //! `trimaran proxy`. Complete applications, such as Kubernetes, each have a script in
 //! `interop/programs`.
 
+pub(crate) mod linearizability;
+
 use std::path::PathBuf;
 use xtask::{Result, etcd, shell};
 
@@ -43,7 +45,7 @@ fn trimaran() -> Result<PathBuf> {
 pub(crate) fn program(name: &str, flags: &[&str]) -> Result {
     if !PROGRAMS.contains(&name) {
         return Err(format!(
-            "unknown test suite `{name}`; expected one of: clients, {}",
+            "unknown test suite `{name}`; expected one of: clients, linearizability, {}",
             PROGRAMS.join(", ")
         )
         .into());

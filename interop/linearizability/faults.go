@@ -1,0 +1,209 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"slices"
+	"time"
+
+	"linearizability/cluster"
+	"linearizability/history"
+)
+
+// A fault disturbs a healthy cluster, and then undoes anything that the cluster cannot fix itself.
+type fault struct {
+	name   string
+	inject func(*run, context.Context) error
+	// perRound is how often the fault occurs in each round.
+	perRound int
+	// growth is the change in the number of nodes.
+	growth int
+}
+
+// The keyspaces take turns as the target of a fault that hits a leader.
+var faults = []fault{
+	{"kill-leader", func(r *run, ctx context.Context) error { return r.kill(ctx, r.nextLeader()) }, 2, 0},
+	{"kill-any", func(r *run, ctx context.Context) error { return r.kill(ctx, r.anyNode()) }, 1, 0},
+	{"kill-all", (*run).killAll, 1, 0},
+	{"pause-leader", func(r *run, ctx context.Context) error { return r.pause(ctx, r.nextLeader()) }, 2, 0},
+	{"isolate-leader-drop", func(r *run, ctx context.Context) error { return r.isolate(ctx, false) }, 2, 0},
+	{"isolate-leader-reset", func(r *run, ctx context.Context) error { return r.isolate(ctx, true) }, 2, 0},
+	{"cut-link", (*run).cutLink, 1, 0},
+	{"add-member", (*run).addMember, 2, +1},
+	{"remove-leader", func(r *run, ctx context.Context) error { return r.removeMember(ctx, r.nextLeader()) }, 1, -1},
+	{"remove-any", func(r *run, ctx context.Context) error { return r.removeMember(ctx, r.anyNode()) }, 1, -1},
+	{"reshard", (*run).reshard, 1, 0},
+	{"reshard-and-kill", (*run).reshardAndKill, 1, 0},
+}
+
+// injectFaults injects faults one at a time, in shuffled rounds. The first round is always completed,
+// so that a short run still covers every fault.
+func (r *run) injectFaults(ctx context.Context) error {
+	deadline := time.Now().Add(r.duration)
+	for round := 0; round == 0 || time.Now().Before(deadline); round++ {
+		for left := r.shuffledRound(); len(left) > 0 && (round == 0 || time.Now().Before(deadline)); {
+			// A round adds as many nodes as it removes, so one of its faults is always possible.
+			next := slices.IndexFunc(left, r.isPossible)
+			if err := r.inject(ctx, left[next]); err != nil {
+				return fmt.Errorf("%s: %w", left[next].name, err)
+			}
+			left = slices.Delete(left, next, next+1)
+		}
+	}
+	return nil
+}
+
+func (r *run) shuffledRound() (round []fault) {
+	for _, f := range faults {
+		round = append(round, slices.Repeat([]fault{f}, f.perRound)...)
+	}
+	r.rng.Shuffle(len(round), func(i, j int) { round[i], round[j] = round[j], round[i] })
+	return round
+}
+
+func (r *run) isPossible(f fault) bool {
+	size := len(r.cluster.Nodes) + f.growth
+	return minNodes <= size && size <= maxNodes
+}
+
+func (r *run) inject(ctx context.Context, f fault) error {
+	r.logf("%s, with %d nodes", f.name, len(r.cluster.Nodes))
+	if err := f.inject(r, ctx); err != nil {
+		return err
+	}
+	r.injected[f.name]++
+	return r.settle(ctx)
+}
+
+// logf logs with the time on the clock of the histories, so that the two can be compared.
+func (r *run) logf(format string, args ...any) {
+	log.Printf("%s: at %v: %s", r.protocol, history.Now().Round(time.Millisecond), fmt.Sprintf(format, args...))
+}
+
+func (r *run) anyNode() *cluster.Node {
+	return r.cluster.Nodes[r.rng.IntN(len(r.cluster.Nodes))]
+}
+
+func (r *run) nextLeader() *cluster.Node {
+	r.targets++
+	keyspace := r.workloads[r.targets%len(r.workloads)].Keyspace
+	leaders := r.cluster.Leaders(r.status, keyspace)
+	leader := leaders[r.rng.IntN(len(leaders))]
+	r.logf("  the target is %s, a leader of %s", leader.Name, keyspace)
+	return leader
+}
+
+func (r *run) sleepUpTo(ctx context.Context, limit time.Duration) error {
+	return cluster.Sleep(ctx, time.Duration(r.rng.Int64N(int64(limit))))
+}
+
+// outlast waits until the other nodes have made progress without the faulty one, so that it has
+// something to be wrong about. The random delay varies the state in which the fault ends.
+func (r *run) outlast(ctx context.Context) error {
+	if err := r.waitForProgress(ctx); err != nil {
+		return err
+	}
+	return r.sleepUpTo(ctx, 2*time.Second)
+}
+
+func (r *run) kill(ctx context.Context, node *cluster.Node) error {
+	cluster.Kill(node)
+	if err := r.outlast(ctx); err != nil {
+		return err
+	}
+	return node.Start()
+}
+
+func (r *run) killAll(context.Context) (err error) {
+	cluster.Kill(r.cluster.Nodes...)
+	for _, node := range r.cluster.Nodes {
+		err = errors.Join(err, node.Start())
+	}
+	return err
+}
+
+func (r *run) pause(ctx context.Context, node *cluster.Node) error {
+	if err := node.Pause(); err != nil {
+		return err
+	}
+	return errors.Join(r.outlast(ctx), node.Resume())
+}
+
+// An isolation is a period throughout which a node could not reach any other node.
+type isolation struct {
+	node       string
+	start, end time.Duration
+}
+
+// isolate cuts off a leader. If its connections are reset, the others replace it at once, well before
+// it steps down. That leaves the longest window with two leaders.
+func (r *run) isolate(ctx context.Context, reset bool) error {
+	node := r.nextLeader()
+	r.cluster.Isolate(node, reset)
+	start := history.Now()
+	err := r.outlast(ctx)
+	r.isolations = append(r.isolations, isolation{node.Name, start, history.Now()})
+	return errors.Join(err, r.cluster.Heal())
+}
+
+// cutLink separates a leader from one of its followers.
+func (r *run) cutLink(ctx context.Context) error {
+	leader, other := r.nextLeader(), r.anyNode()
+	for other == leader {
+		other = r.anyNode()
+	}
+	r.cluster.CutLink(leader, other)
+	return errors.Join(r.outlast(ctx), r.cluster.Heal())
+}
+
+// addMember starts the new node's clients at once, since it must not serve them before it has data.
+func (r *run) addMember(ctx context.Context) error {
+	node, err := r.cluster.Join()
+	if err != nil {
+		return err
+	}
+	return r.startClients(ctx, node)
+}
+
+// removeMember keeps the node's clients running for as long as it might respond to them.
+func (r *run) removeMember(ctx context.Context, node *cluster.Node) error {
+	defer r.stopClients[node]()
+	return r.cluster.Remove(ctx, node)
+}
+
+// reshard retries, because the cluster cancels the change if it would pause writes for too long.
+func (r *run) reshard(ctx context.Context) error {
+	shards := r.otherShardCount()
+	return cluster.Wait(ctx, "the keyspace has been resharded", func(ctx context.Context) error {
+		result := <-r.cluster.Reshard(ctx, shards)
+		status, err := r.cluster.WaitUntilHealthy(ctx)
+		if err == nil && len(status.Keyspace(cluster.Sharded).Shards) != shards {
+			return fmt.Errorf("the shard count is unchanged (command result: %v)", result)
+		}
+		return err
+	})
+}
+
+// reshardAndKill kills a node during a resharding, which the cluster may either finish or cancel.
+func (r *run) reshardAndKill(ctx context.Context) error {
+	result := r.cluster.Reshard(ctx, r.otherShardCount())
+	err := r.sleepUpTo(ctx, 500*time.Millisecond)
+	if err == nil {
+		err = r.kill(ctx, r.anyNode())
+	}
+	if failure := <-result; failure != nil {
+		r.logf("  %v", failure)
+	}
+	return err
+}
+
+func (r *run) otherShardCount() int {
+	for {
+		shards := minShards + r.rng.IntN(maxShards-minShards+1)
+		if shards != len(r.status.Keyspace(cluster.Sharded).Shards) {
+			return shards
+		}
+	}
+}

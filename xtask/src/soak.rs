@@ -19,7 +19,7 @@ Tests:
   stop       Pause the leader of a three-node cluster with SIGSTOP, N times. Writes must resume
              within 2.5 seconds [default: 20]
   torture    Kill or pause a node N times, picking the leader half of the time, while checking
-             the results of writes, reads, watches, compactions and leases. With 20 or more
+             watches, compactions, leases and the data read at each revision. With 20 or more
              rounds, the test fails unless it covered compactions, watch resumption, leases and
              checkpoints. With 100 or more, it must also cover installing a checkpoint from
              another node [default: 200]

@@ -1,14 +1,12 @@
 //! Checks that the history observed by the clients is consistent. Each property has its own
-//! function.
+//! function. Linearizability is not among them, because `cargo xtask interop linearizability`
+//! checks it with Porcupine.
 
 use super::history::{Event, History, Leased, Moment, Outcome, Read, Step, Watched};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of violations to describe. Any others are only counted.
 const REPORTED_MAX: usize = 12;
-
-/// The prefix of the counter keys, whose values start with an increasing number.
-pub(crate) const COUNTERS: &str = "t/own/";
 
 /// Every change that any watch reported, by revision and key.
 type Truth = BTreeMap<(i64, String), Option<String>>;
@@ -21,9 +19,7 @@ pub(crate) fn faults(history: &History) -> Vec<String> {
     gaps(&history.watches, &truth, &mut faults);
     lost(history, &truth, &mut faults);
     unexplained(history, &truth, &mut faults);
-    stale(history, &mut faults);
     history.reads.iter().for_each(|read| wrong(read, &by_key, &mut faults));
-    counted(&by_key, &mut faults);
     history.leases.iter().for_each(|lease| leased(lease, &history.watches, &by_key, &mut faults));
     let count = faults.len();
     faults.truncate(REPORTED_MAX);
@@ -189,33 +185,6 @@ fn unexplained(history: &History, truth: &Truth, faults: &mut Vec<String>) {
     }
 }
 
-/// Checks real-time ordering across all clients. A call that starts after another call has ended
-/// must see at least that call's revision, and a write must get a higher one.
-fn stale(history: &History, faults: &mut Vec<String>) {
-    let writes = history.writes.iter().filter_map(|write| match write.outcome {
-        Outcome::Done(revision) => Some((write.begun, write.ended, revision, true)),
-        _ => None,
-    });
-    let reads = history.reads.iter().filter(|read| read.linearizable);
-    let reads = reads.map(|read| (read.begun, read.ended, read.revision, false));
-    let calls: Vec<(Moment, Moment, i64, bool)> = writes.chain(reads).collect();
-    let mut begins: Vec<_> = calls.iter().collect();
-    begins.sort_unstable();
-    let mut ends = begins.clone();
-    ends.sort_unstable_by_key(|call| call.1);
-    let mut ends = ends.into_iter().peekable();
-    let mut newest = 0;
-    for (begun, _, revision, is_write) in begins {
-        while let Some(ended) = ends.next_if(|call| call.1 < *begun) {
-            newest = newest.max(ended.2);
-        }
-        if *revision < newest || (*is_write && *revision == newest) {
-            let what = if *is_write { "a write" } else { "a linearizable read" };
-            faults.push(format!("stale: {what} that began at {begun} µs saw revision {revision}, after {newest} had been told"));
-        }
-    }
-}
-
 /// Checks that every read, linearizable or serializable, returns the key's value at the revision
 /// that it reports.
 fn wrong(
@@ -232,22 +201,6 @@ fn wrong(
             "a read of {} as of revision {} shows {held:?}; it held {right:?}",
             read.key, read.revision
         ));
-    }
-}
-
-/// Checks that every counter increased by exactly one each time. An increment is conditional on the
-/// key being unchanged, so an increment with an unknown outcome can be neither lost nor repeated.
-fn counted(keys: &BTreeMap<&str, BTreeMap<i64, Option<&str>>>, faults: &mut Vec<String>) {
-    for (key, all) in keys.iter().filter(|(key, _)| key.starts_with(COUNTERS)) {
-        let number =
-            |value: &str| value.split('.').next().and_then(|text| text.parse::<u64>().ok());
-        for (right, (revision, value)) in (1u64..).zip(all) {
-            let count = value.and_then(number);
-            if count != Some(right) {
-                faults.push(format!("{key} counts {count:?} at revision {revision}, not {right}"));
-                break;
-            }
-        }
     }
 }
 

@@ -13,9 +13,9 @@ fn told(revision: i64, key: &str, value: &str, at: u64) -> Step {
     Step::Resolved(Event { revision, key: key.into(), value }, at)
 }
 
-fn read(key: &str, at: u64, revision: i64, held: Option<(&str, i64)>) -> Read {
+fn read(key: &str, revision: i64, held: Option<(&str, i64)>) -> Read {
     let held = held.map(|(value, revision)| (value.to_owned(), revision));
-    Read { key: key.into(), begun: at, ended: at + 5, linearizable: true, revision, held }
+    Read { key: key.into(), linearizable: true, revision, held }
 }
 
 /// Returns a valid history with three writes, a deletion, a watch that saw all of them, and one
@@ -29,7 +29,7 @@ fn good() -> History {
         told(4, "t/a", "3", 28),
         told(5, "t/b", "", 38),
     ];
-    let serializable = Read { linearizable: false, ..read("t/a", 52, 3, Some(("1", 2))) };
+    let serializable = Read { linearizable: false, ..read("t/a", 3, Some(("1", 2))) };
     History {
         writes: vec![
             write("t/a", "1", 0, Outcome::Done(2)),
@@ -38,7 +38,7 @@ fn good() -> History {
             write("t/b", "", 30, Outcome::Done(5)),
             write("t/c", "4", 40, Outcome::Unknown),
         ],
-        reads: vec![read("t/a", 50, 5, Some(("3", 4))), read("t/b", 50, 5, None), serializable],
+        reads: vec![read("t/a", 5, Some(("3", 4))), read("t/b", 5, None), serializable],
         watches: vec![Watched { prefix: "t/".into(), steps, upto: 5 }],
         leases: Vec::new(),
     }
@@ -76,16 +76,6 @@ fn checker_detects_a_duplicate_or_phantom_write() {
     shows("came to Some(Nothing)", |history| history.writes[1].outcome = Outcome::Nothing);
     shows("nobody deleted t/a", |history| {
         history.watches[0].steps.push(told(6, "t/a", "", 60));
-    });
-}
-
-#[test]
-fn checker_detects_a_stale_read() {
-    shows("stale: a linearizable read", |history| {
-        history.reads.push(read("t/b", 60, 4, Some(("2", 3))));
-    });
-    shows("stale: a write", |history| {
-        history.writes[0] = write("t/a", "1", 27, Outcome::Done(2));
     });
 }
 
@@ -147,21 +137,6 @@ fn checker_allows_a_watch_gap_only_below_the_compacted_revision() {
         let steps = vec![Step::From(2), Step::Compacted(4), Step::From(4), told(5, "t/b", "", 38)];
         history.watches.push(lagging(steps));
     });
-}
-
-#[test]
-fn checker_detects_a_counter_that_skips_or_repeats() {
-    let counts = |values: [&str; 2]| {
-        let mut history = good();
-        for (revision, value) in (6..).zip(values) {
-            history.watches[0].steps.push(told(revision, "t/own/0", value, 60));
-            history.writes.push(write("t/own/0", value, 40, Outcome::Unknown));
-        }
-        faults(&history)
-    };
-    assert_eq!(counts(["1.0", "2.3"]), Vec::<String>::new());
-    assert!(counts(["1.0", "3.1"])[0].contains("counts Some(3) at revision 7, not 2"));
-    assert!(counts(["1.0", "1.1"])[0].contains("counts Some(1) at revision 7, not 2"));
 }
 
 #[test]

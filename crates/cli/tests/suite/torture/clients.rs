@@ -1,13 +1,11 @@
 //! The clients that write, read, watch, compact and hold leases while nodes fail and recover.
 
-use super::check::COUNTERS;
 use super::history::{Event, Held, Leased, Notes, Outcome, Read, Step, Watched, Write};
 use base::prng::Prng;
 use client::mvccpb::event::EventType;
-use client::wire::request_op::Request;
 use client::wire::{
-    CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest,
-    PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchResponse,
+    CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest,
+    RangeRequest, WatchCreateRequest, WatchResponse,
 };
 use client::{Client, Error};
 use std::sync::Arc;
@@ -123,9 +121,8 @@ pub(crate) async fn write(world: Shared, number: usize, mut prng: Prng) {
             let request = DeleteRangeRequest { key: key.clone().into(), ..Default::default() };
             match client.send(request).await {
                 Ok(response) if response.deleted == 0 => {
-                    let ended = world.notes.now();
                     let revision = revision(response.header.as_ref());
-                    let read = Read { key, begun, ended, linearizable: true, revision, held: None };
+                    let read = Read { key, linearizable: true, revision, held: None };
                     world.notes.with(|history| history.reads.push(read));
                 }
                 Ok(response) => {
@@ -165,54 +162,8 @@ pub(crate) async fn load(world: Shared) {
     }
 }
 
-/// Increments a private counter. Each increment is conditional on the key being unchanged.
-pub(crate) async fn count(world: Shared, number: usize) {
-    let client = world.client(number);
-    let key = format!("{COUNTERS}{number}");
-    let mut at = 0i64;
-    let mut counted = 0u64;
-    for attempt in 0u64.. {
-        if world.stopped() {
-            return;
-        }
-        let value = format!("{}.{attempt}", counted + 1);
-        let begun = world.notes.now();
-        let outcome = match client.send(step(&key, at, &value)).await {
-            Ok(response) if response.succeeded => Outcome::Done(revision(response.header.as_ref())),
-            // The key has changed, so an earlier increment with an unknown outcome must have been
-            // applied.
-            Ok(_) => Outcome::Nothing,
-            Err(error) => without_response(&error),
-        };
-        world.wrote(&key, Some(value), begun, outcome);
-        if let Outcome::Done(revision) = outcome {
-            at = revision;
-            counted += 1;
-        } else if let Some((value, revision)) = look(&world, &client, &key, true).await.flatten() {
-            let number = value.split('.').next().and_then(|text| text.parse().ok());
-            at = revision;
-            counted = number.expect("a valid number");
-        }
-        sleep(PAUSE).await;
-    }
-}
-
-fn step(key: &str, at: i64, value: &str) -> TxnRequest {
-    use client::wire::compare::{CompareResult, CompareTarget, TargetUnion};
-    let compare = Compare {
-        key: key.to_owned().into(),
-        result: CompareResult::Equal.into(),
-        target: CompareTarget::Mod.into(),
-        target_union: Some(TargetUnion::ModRevision(at)),
-        ..Compare::default()
-    };
-    let put = RequestOp { request: Some(Request::RequestPut(put(key, value))) };
-    TxnRequest { compare: vec![compare], success: vec![put], failure: Vec::new() }
-}
-
 /// Reads a key and records the result in the history.
 async fn look(world: &World, client: &Client, key: &str, linearizable: bool) -> Option<Held> {
-    let begun = world.notes.now();
     let request = RangeRequest {
         key: key.to_owned().into(),
         serializable: !linearizable,
@@ -221,11 +172,10 @@ async fn look(world: &World, client: &Client, key: &str, linearizable: bool) -> 
     let response = client.send(request).await.ok()?;
     let kv = response.kvs.first();
     let held = kv.map(|kv| (String::from_utf8_lossy(&kv.value).into_owned(), kv.mod_revision));
-    let ended = world.notes.now();
     let revision = revision(response.header.as_ref());
     let key = key.to_owned();
     let seen = held.clone();
-    let read = Read { key, begun, ended, linearizable, revision, held: seen };
+    let read = Read { key, linearizable, revision, held: seen };
     // Skip reads from a node that has not applied anything yet.
     if revision > 1 {
         world.notes.with(|history| history.reads.push(read));
@@ -244,14 +194,12 @@ pub(crate) async fn read(world: Shared, at: usize, mut prng: Prng) {
     }
 }
 
-/// Reads every shared and private key from one node at both consistency levels, after all writes
-/// have stopped.
-pub(crate) async fn look_at_the_end(world: Shared, at: usize, own: usize) {
+/// Reads every shared key from one node at both consistency levels, after all writes have stopped.
+pub(crate) async fn look_at_the_end(world: Shared, at: usize) {
     let endpoint = world.endpoints.get(at).expect("a node");
     let client =
         Client::builder([endpoint]).timeout(LONG_TIMEOUT).build().expect("valid endpoint").plain();
-    let shared = (0..SHARED_KEYS).map(|key| format!("{PREFIX}shared/{key}"));
-    for key in shared.chain((0..own).map(|key| format!("{COUNTERS}{key}"))) {
+    for key in (0..SHARED_KEYS).map(|key| format!("{PREFIX}shared/{key}")) {
         for linearizable in [true, false] {
             let held = look(&world, &client, &key, linearizable).await;
             assert!(held.is_some(), "node {at} serves again");

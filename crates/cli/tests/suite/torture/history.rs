@@ -35,8 +35,6 @@ pub(crate) type Held = Option<(String, i64)>;
 #[derive(Clone, Debug)]
 pub(crate) struct Read {
     pub(crate) key: String,
-    pub(crate) begun: Moment,
-    pub(crate) ended: Moment,
     pub(crate) linearizable: bool,
     /// The revision at which the read was served.
     pub(crate) revision: i64,

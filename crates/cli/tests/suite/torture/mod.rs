@@ -1,5 +1,5 @@
 //! A torture test for real processes. It kills and pauses nodes while clients write, read, watch,
-//! compact and hold leases, and then checks the recorded history.
+//! compact and hold leases, and then checks the watches, leases and reads against the writes.
 //!
 //! `cargo xtask test` runs a few rounds. `cargo xtask soak torture` and `soak stop` run many. The
 //! seed, which is printed first, determines the faults and their targets. Timing depends on the
@@ -27,8 +27,8 @@ use tokio::task::JoinHandle;
 
 /// The number of rounds in `cargo xtask test`.
 const FEW: u64 = 4;
-/// The number of writers of shared keys, and also the number of writers with a private key.
-const OWN: usize = 4;
+/// The number of clients that write the shared keys.
+const WRITERS: usize = 8;
 /// The number of writes that must be acknowledged between two faults.
 const PROGRESS: u64 = 60;
 /// The number of large values written during a long absence. They span several segments, and far
@@ -57,7 +57,8 @@ fn writes_resume_while_the_old_leader_is_paused() {
     let runtime = Runtime::new().expect("a runtime");
     let mut nodes = Nodes::up("torture-stop");
     let world = World::new(nodes.endpoints());
-    let tasks: Vec<_> = (0..4).map(|at| runtime.spawn(clients::count(world.clone(), at))).collect();
+    let write = |at: usize| runtime.spawn(clients::write(world.clone(), at, Prng::new(at as u64)));
+    let tasks: Vec<_> = (0..4).map(write).collect();
     let mut late = 0;
     for round in 1..=rounds.unwrap_or(1) {
         progress(&world, &mut nodes);
@@ -126,7 +127,7 @@ fn torture(name: &str, rounds: u64, seed: u64, long: bool) {
         runtime.block_on(no_leased_key(&world))
     });
     for at in 0..NODES {
-        runtime.block_on(clients::look_at_the_end(world.clone(), at, OWN));
+        runtime.block_on(clients::look_at_the_end(world.clone(), at));
     }
     let hashes = runtime.block_on(hashes(&nodes));
     let proof = Coverage::of(&world, &nodes);
@@ -141,21 +142,13 @@ fn torture(name: &str, rounds: u64, seed: u64, long: bool) {
 fn start(world: &Shared, runtime: &Runtime, seed: u64) -> Vec<JoinHandle<()>> {
     let prng = |number: u64| Prng::new(seed.wrapping_mul(1000) + number);
     let mut tasks = Vec::new();
-    for at in 0..OWN {
+    for at in 0..WRITERS {
         tasks.push(runtime.spawn(clients::write(world.clone(), at, prng(at as u64))));
-        tasks.push(runtime.spawn(clients::count(world.clone(), at)));
     }
     for at in 0..NODES {
         tasks.push(runtime.spawn(clients::read(world.clone(), at, prng(10 + at as u64))));
     }
-    let prefixes = [
-        ("", false),
-        ("", false),
-        ("shared/", false),
-        ("own/", false),
-        ("", true),
-        ("lease/", true),
-    ];
+    let prefixes = [("", false), ("", false), ("shared/", false), ("", true), ("lease/", true)];
     for (number, (prefix, lag)) in prefixes.into_iter().enumerate() {
         let prefix = format!("{PREFIX}{prefix}");
         let watch = clients::watch(world.clone(), number, prefix, lag, prng(20 + number as u64));

@@ -58,6 +58,8 @@ jobs:
           - swarm --minutes 60 --protocol raft
           - swarm --minutes 60 --protocol paxos
           - swarm --minutes 60 --protocol zab
+          - interop linearizability --duration 10m
+          - interop linearizability --mutant ReadWithoutQuorum
           - soak chaos
           - soak --minutes 60
     steps:
@@ -65,4 +67,7 @@ jobs:
         # `prove` builds the previous release from the history.
         with: {persist-credentials: false, fetch-depth: 0}
       - uses: mamba-org/setup-micromamba@v2
+      - if: startsWith(matrix.task, 'interop')
+        uses: actions/setup-go@v5
+        with: {go-version-file: interop/linearizability/go.mod, cache: false}
       - run: sudo --preserve-env env "PATH=$PATH" bash -c 'source .ci/install && cargo xtask ${{ matrix.task }}'

@@ -43,29 +43,32 @@ var faults = []fault{
 func (r *run) injectFaults(ctx context.Context) error {
 	deadline := time.Now().Add(r.duration)
 	for round := 0; round == 0 || time.Now().Before(deadline); round++ {
-		for left := r.shuffledRound(); len(left) > 0 && (round == 0 || time.Now().Before(deadline)); {
-			// A round adds as many nodes as it removes, so one of its faults is always possible.
-			next := slices.IndexFunc(left, r.isPossible)
-			if err := r.inject(ctx, left[next]); err != nil {
-				return fmt.Errorf("%s: %w", left[next].name, err)
+		for _, f := range r.shuffledRound() {
+			if round > 0 && time.Now().After(deadline) {
+				break
 			}
-			left = slices.Delete(left, next, next+1)
+			if err := r.inject(ctx, f); err != nil {
+				return fmt.Errorf("%s: %w", f.name, err)
+			}
 		}
 	}
 	return nil
 }
 
+// shuffledRound returns the faults in random order, except that all additions come before all
+// removals. Each round therefore takes the cluster from three nodes to five, and back.
 func (r *run) shuffledRound() (round []fault) {
 	for _, f := range faults {
 		round = append(round, slices.Repeat([]fault{f}, f.perRound)...)
 	}
 	r.rng.Shuffle(len(round), func(i, j int) { round[i], round[j] = round[j], round[i] })
+	for i := range round {
+		addition := slices.IndexFunc(round[i:], func(f fault) bool { return f.growth > 0 })
+		if round[i].growth < 0 && addition >= 0 {
+			round[i], round[i+addition] = round[i+addition], round[i]
+		}
+	}
 	return round
-}
-
-func (r *run) isPossible(f fault) bool {
-	size := len(r.cluster.Nodes) + f.growth
-	return minNodes <= size && size <= maxNodes
 }
 
 func (r *run) inject(ctx context.Context, f fault) error {
@@ -186,17 +189,22 @@ func (r *run) reshard(ctx context.Context) error {
 	})
 }
 
-// reshardAndKill kills a node during a resharding, which the cluster may either finish or cancel.
+// reshardAndKill kills a node during a resharding, which the cluster may either finish or cancel. If
+// the resharding ends before the kill, it tries again with a shorter delay.
 func (r *run) reshardAndKill(ctx context.Context) error {
-	result := r.cluster.Reshard(ctx, r.otherShardCount())
-	err := r.sleepUpTo(ctx, 500*time.Millisecond)
-	if err == nil {
-		err = r.kill(ctx, r.anyNode())
+	for limit := time.Second; limit > time.Millisecond; limit /= 2 {
+		result := r.cluster.Reshard(ctx, r.otherShardCount())
+		if r.sleepUpTo(ctx, limit) == nil && len(result) == 0 {
+			err := r.kill(ctx, r.anyNode())
+			r.logf("  the result of the interrupted command is %v", <-result)
+			return err
+		}
+		r.logf("  the command ended before the kill, with the result %v", <-result)
+		if err := r.settle(ctx); err != nil {
+			return err
+		}
 	}
-	if failure := <-result; failure != nil {
-		r.logf("  %v", failure)
-	}
-	return err
+	return errors.New("every resharding ended before a node could be killed")
 }
 
 func (r *run) otherShardCount() int {

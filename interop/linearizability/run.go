@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	minNodes, maxNodes   = 3, 5
-	minShards, maxShards = 2, 6
+	initialNodes, initialShards = 3, 4
+	minShards, maxShards        = 2, 6
 	// writersPerNode is the number of writing clients for each workload. There is also one reader.
 	writersPerNode = 2
 	// progressWrites is the number of writes that shows that a workload is being served.
@@ -72,7 +72,7 @@ func (r *run) execute(ctx context.Context) error {
 }
 
 func (r *run) start(ctx context.Context) error {
-	if err := r.cluster.Bootstrap(ctx, minNodes, 4); err != nil {
+	if err := r.cluster.Bootstrap(ctx, initialNodes, initialShards); err != nil {
 		return err
 	}
 	for _, node := range r.cluster.Nodes {

@@ -24,8 +24,9 @@ const (
 
 // verify checks the histories of a finished run, and that the run was thorough enough to matter.
 func (r *run) verify(ctx context.Context) error {
-	log.Printf("%s: faults: %v", r.protocol, r.injected)
-	errs := []error{checkFaultCoverage(r.injected)}
+	messages, err := r.cluster.CheckTraffic()
+	log.Printf("%s: %d consensus messages, faults: %v", r.protocol, messages, r.injected)
+	errs := []error{err, checkFaultCoverage(r.injected)}
 	var all []history.Operation
 	for _, w := range r.workloads {
 		var ops []history.Operation

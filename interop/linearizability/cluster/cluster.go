@@ -97,27 +97,31 @@ func (c *Cluster) Remove(ctx context.Context, node *Node) error {
 	return err
 }
 
-// Reshard starts an online change of the shard count, and returns a channel for the command's result.
+// Reshard changes the shard count online. It returns once the command has printed its plan, which it
+// does just before the copy begins. The channel receives the command's result.
 func (c *Cluster) Reshard(ctx context.Context, shards int) <-chan error {
-	result := make(chan error, 1)
-	endpoints := c.endpoints()
-	go func() { result <- c.runOn(ctx, endpoints, "keyspace", "set", Sharded, "--shards", fmt.Sprint(shards)) }()
+	result, output := make(chan error, 1), newOutput()
+	args := c.withClientFlags("keyspace", "set", Sharded, "--shards", fmt.Sprint(shards))
+	go func() {
+		defer output.markStarted()
+		result <- c.runWithOutput(ctx, output, args)
+	}()
+	<-output.started
 	return result
 }
 
 // Isolate cuts a node off from all other nodes. Its clients can still reach it.
 func (c *Cluster) Isolate(node *Node, reset bool) {
-	id := node.relay.id
 	if reset {
 		node.relay.refuse()
 	}
-	c.network.set(&Partition{Reset: reset, Separates: func(a, b uint64) bool { return (a == id) != (b == id) }})
+	c.network.set(isolating(node.relay.id, reset))
 }
 
 // CutLink separates two nodes, while both can still reach all others.
 func (c *Cluster) CutLink(one, other *Node) {
 	x, y := one.relay.id, other.relay.id
-	c.network.set(&Partition{Separates: func(a, b uint64) bool { return (a == x && b == y) || (a == y && b == x) }})
+	c.network.set(&partition{separates: func(a, b uint64) bool { return (a == x && b == y) || (a == y && b == x) }})
 }
 
 // Heal ends the current partition.
@@ -135,21 +139,6 @@ func (c *Cluster) endpoints() string {
 		addrs = append(addrs, node.EtcdAddr)
 	}
 	return strings.Join(addrs, ",")
-}
-
-// run runs an administrative command against all members.
-func (c *Cluster) run(ctx context.Context, args ...string) error {
-	return c.runOn(ctx, c.endpoints(), args...)
-}
-
-func (c *Cluster) runOn(ctx context.Context, endpoints string, args ...string) error {
-	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
-	defer cancel()
-	flags := []string{"--endpoints", endpoints, "--command-timeout", "30s"}
-	if output, err := c.command(ctx, append(flags, args...)...).CombinedOutput(); err != nil {
-		return fmt.Errorf("trimaran %s: %w: %s", strings.Join(args, " "), err, output)
-	}
-	return nil
 }
 
 // Wait polls until check returns nil. If that takes too long, it returns the last error.

@@ -1,26 +1,22 @@
 package cluster
 
 import (
-	"encoding/binary"
 	"io"
 	"net"
 	"sync"
 )
 
-// A peer connection starts with a handshake that contains the member ID of the dialling node. See
-// "On the wire" in docs/internals/formats.md.
-const (
-	handshakeSize = 64
-	senderOffset  = 32
-)
-
-// A Partition describes which peer connections are cut, and how.
-type Partition struct {
-	// Separates returns whether the members with these IDs cannot reach each other.
-	Separates func(a, b uint64) bool
-	// Reset closes the connections, like a firewall that rejects packets. Otherwise their data is
+// A partition describes which peer connections are cut, and how.
+type partition struct {
+	// separates returns whether the members with these IDs cannot reach each other.
+	separates func(a, b uint64) bool
+	// reset closes the connections, like a firewall that rejects packets. Otherwise their data is
 	// held back until the partition heals, as TCP retransmission would.
-	Reset bool
+	reset bool
+}
+
+func isolating(id uint64, reset bool) *partition {
+	return &partition{reset: reset, separates: func(a, b uint64) bool { return (a == id) != (b == id) }}
 }
 
 // A network relays the traffic between nodes, which makes partitions possible without root. Each
@@ -28,8 +24,10 @@ type Partition struct {
 type network struct {
 	mu        sync.Mutex
 	changed   *sync.Cond
-	partition *Partition
+	partition *partition
 	links     map[*link]struct{}
+	// messages counts the consensus messages by protocol.
+	messages map[string]int
 }
 
 // A link is one relayed connection.
@@ -41,18 +39,18 @@ type link struct {
 }
 
 func newNetwork() *network {
-	n := &network{links: map[*link]struct{}{}}
+	n := &network{links: map[*link]struct{}{}, messages: map[string]int{}}
 	n.changed = sync.NewCond(&n.mu)
 	return n
 }
 
 // set replaces the current partition. A nil partition heals the network.
-func (n *network) set(p *Partition) {
+func (n *network) set(p *partition) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.partition = p
 	for l := range n.links {
-		if n.isCut(l) && p.Reset {
+		if n.isCut(l) && p.reset {
 			l.close()
 		}
 	}
@@ -61,14 +59,14 @@ func (n *network) set(p *Partition) {
 
 // isCut treats an anonymous connection as cut by every partition, so that it cannot be a way around.
 func (n *network) isCut(l *link) bool {
-	return n.partition != nil && (l.from == 0 || n.partition.Separates(l.from, l.to.id))
+	return n.partition != nil && (l.from == 0 || n.partition.separates(l.from, l.to.id))
 }
 
 // pass waits until data may cross the link, and returns false if the link must be reset instead.
 func (n *network) pass(l *link) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for n.isCut(l) && !n.partition.Reset {
+	for n.isCut(l) && !n.partition.reset {
 		n.changed.Wait()
 	}
 	return !n.isCut(l)
@@ -82,13 +80,22 @@ func (n *network) carry(l *link, handshake []byte) {
 	if !n.pass(l) {
 		return
 	}
-	if _, err := l.recipient.Write(handshake); err == nil {
-		go n.pipe(l, l.dialler, l.recipient)
-		n.pipe(l, l.recipient, l.dialler)
+	if _, err := l.recipient.Write(handshake); err != nil {
+		return
 	}
+	var inbound io.Reader = l.dialler
+	if carriesFrames(handshake) {
+		inbound = io.TeeReader(inbound, &tap{report: n.count})
+	}
+	go n.pipe(l, l.dialler, l.recipient)
+	n.pipe(l, l.recipient, inbound)
 }
 
-func (n *network) pipe(l *link, to, from net.Conn) {
+func (n *network) count(protocol string) {
+	n.locked(func() { n.messages[protocol]++ })
+}
+
+func (n *network) pipe(l *link, to io.Writer, from io.Reader) {
 	defer l.close()
 	buffer := make([]byte, 32<<10)
 	for {
@@ -157,7 +164,6 @@ func (r *relay) serve(dialler net.Conn) {
 		return
 	}
 	if recipient, err := net.Dial("tcp", r.target); err == nil {
-		from := binary.LittleEndian.Uint64(handshake[senderOffset:])
-		r.network.carry(&link{from, r, dialler, recipient}, handshake)
+		r.network.carry(&link{sender(handshake), r, dialler, recipient}, handshake)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"sync/atomic"
 	"syscall"
@@ -93,15 +92,6 @@ func (n *Node) Pause() error { return n.process.Signal(syscall.SIGSTOP) }
 
 // Resume sends SIGCONT to the node.
 func (n *Node) Resume() error { return n.process.Signal(syscall.SIGCONT) }
-
-// command returns a command that runs the binary, and that cannot outlive this process.
-func (c *Cluster) command(ctx context.Context, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, c.binary, args...)
-	// The binary reads its flags from TRIMARAN_* and ETCD_* variables too.
-	cmd.Env = []string{}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	return cmd
-}
 
 // Ports are taken from below the ephemeral range. Otherwise, an outgoing connection could take the
 // port of a node while that node is down.

@@ -3,6 +3,7 @@ package workload
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -48,6 +49,10 @@ func connectEtcd(keyspace string) func(*cluster.Node) (client, error) {
 func intercept(keyspace string) grpc.UnaryClientInterceptor {
 	return func(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn,
 		invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
+		// Without a leader, a node rejects these calls, and holds the others until there is one.
+		if rand.IntN(2) == 0 {
+			ctx = clientv3.WithRequireLeader(ctx)
+		}
 		var trailer metadata.MD
 		ctx = metadata.AppendToOutgoingContext(ctx, "trimaran-keyspace", keyspace)
 		err := invoke(ctx, method, request, reply, conn, append(slices.Clip(options), grpc.Trailer(&trailer))...)

@@ -68,8 +68,10 @@ func checkProtocol(ctx context.Context, o options, protocol string) error {
 	}
 	log.Printf("%s: starting with seed %d in %s", protocol, o.seed, dir)
 	r := newRun(o, protocol, dir)
+	if err = r.execute(ctx); ctx.Err() != nil {
+		return nil // The caller reports the interruption.
+	}
 	// A run that broke down may still have recorded a violation, so check its histories anyway.
-	err = r.execute(ctx)
 	err = errors.Join(err, r.verify(ctx))
 	switch {
 	case o.expectViolation && errors.Is(err, history.ErrViolation):

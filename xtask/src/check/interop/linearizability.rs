@@ -13,7 +13,7 @@ Usage: cargo xtask interop linearizability [--protocol NAME,…] [--duration TIM
   Runs the etcd, ZooKeeper and Consul Go clients against a real cluster, while nodes are killed,
   paused, partitioned, added and removed and keyspaces are resharded. Porcupine then checks that
   the recorded histories are linearizable. After a failure, the histories, their visualisations
-  and the node logs are kept in target/linearizability. Requires Go.
+  and the node logs are kept in target/linearizability. Requires Linux and Go.
 
   --protocol  The protocols to test, each with its own cluster [default: raft,paxos,zab]
   --duration  How long to inject faults into each cluster, such as 90s or 10m. A run takes longer
@@ -37,7 +37,8 @@ pub(crate) fn run(args: &[&str]) -> Result {
         print!("{HELP}");
         return Ok(());
     }
-    let (mut mutant, mut flags) = (None, Vec::new());
+    let mut mutant = None;
+    let mut flags = Vec::new();
     for pair in args.chunks(2) {
         match *pair {
             ["--mutant", name] => mutant = Some(name),
@@ -60,10 +61,11 @@ pub(crate) fn run(args: &[&str]) -> Result {
 /// Builds a debug binary in which the named mutant is always enabled, and returns its path.
 ///
 /// The `cli` crate refuses to compile with the `mutants` feature, so that no build of this source
-/// tree can ship a deliberate bug. We therefore patch a copy of the tree, and give it its own target
-/// directory so that its artifacts cannot be mistaken for normal ones.
+/// tree can ship a deliberate bug. We therefore patch a copy of the tree, and give it its own
+/// target directory so that its artifacts cannot be mistaken for normal ones.
 fn build_mutant(name: &str, dir: &Path) -> Result<PathBuf> {
-    let (source, target) = (dir.join("source"), dir.join("target"));
+    let source = dir.join("source");
+    let target = dir.join("target");
     let patched = enable(name, &shell::read(MUTANTS)?)?;
     let listing = shell::output("git ls-files -z --cached --others --exclude-standard")?;
     let files: BTreeSet<_> =

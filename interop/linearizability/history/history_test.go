@@ -71,13 +71,23 @@ func TestFalsificationNeedsAHistoryThatCanBeWrong(t *testing.T) {
 }
 
 func TestWritersMoveOnBeforeAHistoryBecomesTooExpensive(t *testing.T) {
-	for outcome, limit := range map[Outcome]int{Acknowledged: maxWrites, Unknown: maxUnresolvedWrites} {
+	for outcome, limit := range map[Outcome]int{Acknowledged: maxWrites, Unknown: maxUnknownWrites} {
 		r, rng := NewRecorder(1), rand.New(rand.NewPCG(1, 1))
 		for range limit + 1 {
 			r.Record(r.BeginWrite(rng), put(0, "a", outcome))
 		}
 		if all := r.Histories(); len(all) != 2 || len(all[0].Operations) != limit {
 			t.Errorf("%s: the first of %d histories has %d writes", outcome, len(all), len(all[0].Operations))
+		}
+	}
+}
+
+func TestConcurrentWritesAreLimited(t *testing.T) {
+	r, rng := NewRecorder(1), rand.New(rand.NewPCG(1, 1))
+	r.Record(r.BeginWrite(rng), put(0, "a", Unknown))
+	for concurrent := 1; concurrent <= maxConcurrentWrites; concurrent++ {
+		if admitted := r.BeginWrite(rng) != nil; admitted != (concurrent < maxConcurrentWrites) {
+			t.Errorf("with %d concurrent writes: admitted = %t", concurrent, admitted)
 		}
 	}
 }

@@ -12,12 +12,14 @@ import (
 )
 
 // The cost of a check is exponential in the number of concurrent writes, and a write with an
-// unknown outcome is concurrent with everything after it. Writers therefore move on to a fresh group
-// of keys when either limit is reached. Linearizability is compositional, and no request spans
-// groups, so each group can be checked on its own.
+// unknown outcome is concurrent with everything after it. Writers therefore keep moving on to fresh
+// groups of keys. Linearizability is compositional, and no request spans groups, so each group can
+// be checked on its own.
 const (
-	maxWrites           = 100
-	maxUnresolvedWrites = 7
+	// A group is closed to further writes when it reaches either of these limits.
+	maxWrites, maxUnknownWrites = 100, 3
+	// maxConcurrentWrites limits the writes that are in flight or have an unknown outcome.
+	maxConcurrentWrites = 8
 )
 
 var epoch = time.Now()
@@ -61,9 +63,7 @@ type History struct {
 	Group      string
 	Operations []Operation
 
-	writes int
-	// unresolved counts the writes that are in flight or have an unknown outcome.
-	unresolved int
+	writes, writesInFlight, unknownWrites int
 }
 
 // A Recorder assigns the operations of one workload to histories. It is safe for concurrent use.
@@ -93,17 +93,21 @@ func (r *Recorder) create() *History {
 	return h
 }
 
-// BeginWrite reserves room for one write in a history. The caller must record that write.
+// BeginWrite admits one write to a history, and the caller must record that write. It returns nil if
+// too many writes are in flight.
 func (r *Recorder) BeginWrite(rng *rand.Rand) *History {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	slot := rng.IntN(len(r.open))
-	if h := r.open[slot]; h.writes >= maxWrites || h.unresolved >= maxUnresolvedWrites {
+	if h := r.open[slot]; h.writes >= maxWrites || h.unknownWrites >= maxUnknownWrites {
 		r.open[slot] = r.create()
 	}
 	h := r.open[slot]
+	if h.writesInFlight+h.unknownWrites >= maxConcurrentWrites {
+		return nil
+	}
 	h.writes++
-	h.unresolved++
+	h.writesInFlight++
 	return h
 }
 
@@ -123,8 +127,11 @@ func (r *Recorder) Record(h *History, op Operation) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	h.Operations = append(h.Operations, op)
-	if op.Request.IsWrite() && op.Outcome != Unknown {
-		h.unresolved--
+	if op.Request.IsWrite() {
+		h.writesInFlight--
+		if op.Outcome == Unknown {
+			h.unknownWrites++
+		}
 	}
 	if op.Stored() {
 		r.lastStored = h

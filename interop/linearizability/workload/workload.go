@@ -155,6 +155,9 @@ func (w *Worker) Read(ctx context.Context) {
 func (w *Worker) Write(ctx context.Context) {
 	for ok := true; w.pause(ctx, ok); {
 		h := w.recorder.BeginWrite(w.rng)
+		if h == nil {
+			continue
+		}
 		keys := w.rng.Perm(model.Keys)
 		next := write{rng: w.rng, group: h.Group, key: keys[0], other: keys[1]}
 		// Some writes skip the read, so that they also reach a node that cannot serve reads.

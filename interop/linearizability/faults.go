@@ -50,6 +50,10 @@ func (r *run) injectFaults(ctx context.Context) error {
 			if err := r.inject(ctx, f); err != nil {
 				return fmt.Errorf("%s: %w", f.name, err)
 			}
+			// Mutant builds are not optimised, so do not run one for longer than necessary.
+			if r.expectViolation && r.hasViolation() {
+				return nil
+			}
 		}
 	}
 	return nil

@@ -72,7 +72,7 @@ func checkProtocol(ctx context.Context, o options, protocol string) error {
 		return nil // The caller reports the interruption.
 	}
 	// A run that broke down may still have recorded a violation, so check its histories anyway.
-	err = errors.Join(err, r.verify(ctx))
+	err = errors.Join(err, r.checkHistories(ctx))
 	switch {
 	case o.expectViolation && errors.Is(err, history.ErrViolation):
 		log.Printf("%s: Porcupine detected the mutant:\n%v", protocol, err)
@@ -80,6 +80,9 @@ func checkProtocol(ctx context.Context, o options, protocol string) error {
 	case o.expectViolation:
 		return errors.Join(errors.New("the mutant was not detected"), err)
 	case err != nil:
+		return err
+	}
+	if err := r.checkCoverage(); err != nil {
 		return err
 	}
 	log.Printf("%s: passed", protocol)

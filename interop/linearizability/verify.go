@@ -22,28 +22,16 @@ const (
 	minAcknowledged, minSuccessesPerCall = 1000, 10
 )
 
-// verify checks the histories of a finished run, and that the run was thorough enough to matter.
-func (r *run) verify(ctx context.Context) error {
-	messages, err := r.cluster.CheckTraffic()
-	log.Printf("%s: %d consensus messages, faults: %v", r.protocol, messages, r.injected)
-	errs := []error{err, checkFaultCoverage(r.injected)}
-	var all []history.Operation
+// checkHistories runs Porcupine on all histories, and saves those that fail.
+func (r *run) checkHistories(ctx context.Context) error {
+	var errs []error
 	for _, w := range r.workloads {
-		var ops []history.Operation
-		for _, h := range w.Recorder.Histories() {
-			ops = append(ops, h.Operations...)
-		}
-		all = append(all, ops...)
-		t := count(ops)
-		log.Printf("%s: %s: %d histories, %v", r.protocol, w.Name, len(w.Recorder.Histories()), t)
-		if err := errors.Join(r.checkHistories(ctx, w), t.checkCoverage(w.Calls)); err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", w.Name, err))
-		}
+		errs = append(errs, r.checkWorkload(ctx, w))
 	}
-	return errors.Join(append(errs, checkIsolations(r.isolations, all))...)
+	return errors.Join(append(errs, context.Cause(ctx))...)
 }
 
-func (r *run) checkHistories(ctx context.Context, w *workload.Workload) error {
+func (r *run) checkWorkload(ctx context.Context, w *workload.Workload) error {
 	var errs []error
 	for _, h := range w.Recorder.Histories() {
 		if ctx.Err() != nil || len(errs) == maxFailures {
@@ -51,13 +39,44 @@ func (r *run) checkHistories(ctx context.Context, w *workload.Workload) error {
 		}
 		if err := h.Check(checkTimeout); err != nil {
 			base := filepath.Join(r.dir, w.Name+"-"+h.Group)
-			errs = append(errs, errors.Join(fmt.Errorf("%w: see %s.html", err, base), h.Save(base, checkTimeout)))
+			errs = append(errs, fmt.Errorf("%s: %w; see %s.html", w.Name, err, base))
+			if err := h.Save(base, checkTimeout); err != nil {
+				return errors.Join(append(errs, err)...)
+			}
 		}
 	}
-	if err := errors.Join(append(errs, context.Cause(ctx))...); err != nil {
-		return err
+	return errors.Join(errs...)
+}
+
+// checkCoverage prints what a run covered, and returns an error if that was too little for its
+// linearizable histories to mean anything.
+func (r *run) checkCoverage() error {
+	messages, err := r.cluster.CheckTraffic()
+	log.Printf("%s: %d consensus messages, faults: %v", r.protocol, messages, r.injected)
+	errs := []error{err, checkFaultCoverage(r.injected)}
+	var all []history.Operation
+	for _, w := range r.workloads {
+		histories := w.Recorder.Histories()
+		var ops []history.Operation
+		for _, h := range histories {
+			ops = append(ops, h.Operations...)
+		}
+		all = append(all, ops...)
+		t := count(ops)
+		log.Printf("%s: %s: %d histories, %v", r.protocol, w.Name, len(histories), t)
+		if err := errors.Join(t.checkCoverage(w.Calls), history.CheckFalsified(histories, checkTimeout)); err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", w.Name, err))
+		}
 	}
-	return history.CheckFalsified(w.Recorder.Histories(), checkTimeout)
+	return errors.Join(append(errs, checkIsolations(r.isolations, all))...)
+}
+
+// hasViolation checks the operations that have been recorded so far.
+func (r *run) hasViolation() bool {
+	isIllegal := func(h *history.History) bool { return errors.Is(h.Check(checkTimeout), history.ErrViolation) }
+	return slices.ContainsFunc(r.workloads, func(w *workload.Workload) bool {
+		return slices.ContainsFunc(w.Recorder.Snapshot(), isIllegal)
+	})
 }
 
 func checkFaultCoverage(injected map[string]int) error {

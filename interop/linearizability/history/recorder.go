@@ -152,3 +152,16 @@ func (r *Recorder) Histories() []*History {
 	defer r.mu.Unlock()
 	return slices.Clone(r.all)
 }
+
+// Snapshot returns copies of the histories that can be checked while the clients are running. It
+// skips those with a write in flight, because a read may already have returned that write's value.
+func (r *Recorder) Snapshot() (copies []*History) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, h := range r.all {
+		if h.writesInFlight == 0 {
+			copies = append(copies, &History{Group: h.Group, Operations: slices.Clone(h.Operations)})
+		}
+	}
+	return copies
+}

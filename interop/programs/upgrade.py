@@ -1,6 +1,7 @@
-"""Upgrades three clusters from the previous release, rolls them back, and upgrades them again under real clients.
+"""Upgrades four clusters from the previous release, rolls them back, and upgrades them again under real clients.
 
-Membership changes in mixed-version clusters are tested by `tests/upgrade.sh`.
+Also tests the replacement for everything that this release removes. Membership changes in mixed-version clusters
+are tested by `tests/upgrade.sh`.
 """
 
 from __future__ import annotations
@@ -13,44 +14,68 @@ from pathlib import Path
 
 import harness
 from consul_checks import machines
-from upgrade_checks import clients, history, scenario
-from upgrade_checks.cluster import Release
+from upgrade_checks import clients, history, removed, scenario
+from upgrade_checks.cluster import Release, Releases, files_with_plaintext
 from upgrade_checks.dialects import ConsulLink, ZooCfg
-from upgrade_checks.native import Native
+from upgrade_checks.native import Native, NativeSinceFirstRelease
 
-PARTS = {"native": Native, "zookeeper": ZooCfg, "consul": ConsulLink}
-PACKAGES = {"iproute2": "/usr/sbin/ip", "bind9-dnsutils": "dig", "curl": "curl", "etcd-client": "etcdctl"}
+CLUSTERS = {"native": Native, "since-0.1": NativeSinceFirstRelease, "zookeeper": ZooCfg, "consul": ConsulLink}
+PARTS = ["removed", *CLUSTERS]
+PACKAGES = {
+    "bind9-dnsutils": "dig",
+    "curl": "curl",
+    "etcd-client": "etcdctl",
+    "iproute2": "/usr/sbin/ip",
+    "jq": "jq",
+    "zookeeper": str(removed.zookeeper.ZK_SERVER),
+}
 
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("old", type=Path, help="binary of the previous release; must be the first argument")
+    parser.add_argument("first", type=Path, help="binary of release 0.1.0; must be the first argument")
+    parser.add_argument("old", type=Path, help="binary of the previous release")
     parser.add_argument("new", type=Path, help="binary of this release")
-    parser.add_argument("--only", choices=PARTS, help="upgrade one of the clusters")
+    parser.add_argument("--only", choices=PARTS, help="run one part of the test")
     return parser.parse_args()
 
 
-def test(lab: harness.Lab, old: Path, new: Path, only: str | None) -> None:
+def check_plaintext_search(lab: harness.Lab, new: Path) -> None:
+    """Runs a member without encryption, since the other tests rely on the search finding nothing."""
+    member = harness.Member(lab, "plain")
+    lab.start(member.name, [new, "server", *member.command()[1:]])
+    value = harness.encoded(history.value_of(2).decode())
+    harness.wait_for("a write", lambda: member.call("kv/put", key=harness.encoded("key"), value=value))
+    lab.kill_all()
+    harness.check(files_with_plaintext(member.data), "the search finds no plaintext in unencrypted files")
+
+
+def test(lab: harness.Lab, first: Path, old: Path, new: Path, only: str | None) -> None:
     # The simulated machines have no internet access, so the outer run installs everything.
     harness.apt_install(PACKAGES)
     clients.install(lab)
     if only and machines.exist():
-        scenario.test(PARTS[only](lab, Release(lab, "old", old, version=2), Release(lab, "new", new, version=3)))
+        releases = Releases(Release(lab, "first", first, 1), Release(lab, "old", old, 2), Release(lab, "new", new, 3))
+        if only in CLUSTERS:
+            scenario.test(CLUSTERS[only](lab, releases))
+        else:
+            removed.test(lab, releases)
         return
     with harness.step("the checkers reject bad histories"):
         history.test()
+        check_plaintext_search(lab, new)
     failed = []
     for name in [only] if only else PARTS:
         print(name, flush=True)
-        again = [harness.ROOT / "tests/machines.sh", sys.executable, "-B", sys.argv[0], old, new, f"--only={name}"]
-        if subprocess.run(again).returncode != 0:
+        again = [harness.ROOT / "tests/machines.sh", sys.executable, "-B", sys.argv[0], first, old, new]
+        if subprocess.run([*again, f"--only={name}"]).returncode != 0:
             failed.append(name)
-    harness.check(not failed, f"these upgrades failed: {', '.join(failed)}")
+    harness.check(not failed, f"these parts failed: {', '.join(failed)}")
 
 
 if __name__ == "__main__":
     arguments = parse_arguments()
-    harness.main("upgrade", lambda lab: test(lab, arguments.old, arguments.new, arguments.only))
+    harness.main("upgrade", lambda lab: test(lab, arguments.first, arguments.old, arguments.new, arguments.only))
     # Skip interpreter shutdown, which has crashed in the past because the client threads are still running.
     sys.stdout.flush()
     os._exit(0)

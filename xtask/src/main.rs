@@ -26,7 +26,9 @@ Additional checks:
   docs [FILE]...         Run the `console` blocks in the documentation and check their output
   book                   Build the documentation into target/book with mdBook, and check its links
   playground             Build the playground for WebAssembly into target/book/playground; run it after `book`
-  upgrade [--old BINARY] Test mixed-version clusters and upgrades from the previous release
+  upgrade [--first BINARY --old BINARY]
+                         Test upgrades, rollbacks and mixed-version clusters. The first and the previous
+                         release are built from the Git history, unless you pass their binaries
   interop [NAME [FLAG]...]
                          Install third-party software and test it against Trimaran. NAME is clients
                          (the default), dashboard, etcd, examples, playground or zookeeper, or one of these
@@ -88,8 +90,7 @@ fn run(args: &[&str]) -> Result {
         }
         ["portable"] => check::platforms::test_portable(),
         ["prerequisites"] => check::platforms::test_prerequisites(),
-        ["upgrade"] => check::upgrade::run(None),
-        ["upgrade", "--old", program] => check::upgrade::run(Some(program)),
+        ["upgrade", args @ ..] => check::upgrade::run(args),
         ["interop"] | ["interop", "clients"] => check::interop::clients(),
         ["interop", "linearizability", args @ ..] => check::interop::linearizability::run(args),
         ["interop", name, flags @ ..] => check::interop::program(name, flags),

@@ -42,7 +42,7 @@ class Agents:
             file = cluster.lab.directory / f"{name}.json"
             file.write_text(json.dumps(settings | own))
             group.append(Service(cluster.lab, name, [*line, f"--config-file={file}"]))
-            group[-1].start(cluster.old)
+            group[-1].start(cluster.initial)
         self.clients = [Consul(name, host, token) for name, host in HOSTS.items()]
 
     def workload(self) -> Workload:

@@ -25,11 +25,13 @@ log = logging.getLogger("clients")
 
 def install(lab: Lab) -> None:
     kazoo_client.install(lab)
-    directory = lab.installed / "py-consul"
-    if not (directory / "consul").exists():
-        print("installing py-consul", flush=True)
-        run(sys.executable, "-m", "pip", "install", "--target", directory, "py-consul==1.8.0")
-    sys.path.insert(0, str(directory))
+    # kazoo needs pure-sasl for SASL logins.
+    for package, version, module in [("py-consul", "1.8.0", "consul"), ("pure-sasl", "0.6.2", "puresasl")]:
+        directory = lab.installed / package
+        if not (directory / module).exists():
+            print(f"installing {package}", flush=True)
+            run(sys.executable, "-m", "pip", "install", "--target", directory, f"{package}=={version}")
+        sys.path.insert(0, str(directory))
     handler = logging.FileHandler(lab.logs / "clients.log")
     handler.setFormatter(logging.Formatter("%(asctime)s %(message)s"))
     log.addHandler(handler)

@@ -1,4 +1,4 @@
-"""Code shared by the three clusters: processes that can run either release, and operator commands."""
+"""Code shared by the clusters: processes that can run any release, and operator commands."""
 
 from __future__ import annotations
 
@@ -6,17 +6,22 @@ import abc
 import json
 import re
 import shutil
+import socket
+import ssl
 import subprocess
 from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
 
 from consul_checks import machines
 from harness import Lab, Process, check, run, wait_for
 
+from .history import MARK
 from .workload import Workload
 
 # Use small files, so that each release has to read checkpoints and segments written by the other.
 SMALL_FILES = ["--checkpoint-bytes=65536", "--segment-bytes=1048576"]
+ENCRYPTION = "--encryption-key-file=master.key"
 INITIAL_MEMBERS = (1, 2, 3)
 SPARE = 4
 METADATA_GROUP = 0
@@ -41,6 +46,11 @@ def check_rejected(reason: str, call: Callable[[], object]) -> None:
     check(outcome == reason, f"expected `{reason}`, got {outcome}")
 
 
+def files_with_plaintext(directory: Path) -> list[str]:
+    # Ignore the exit status, since the node may delete files while grep is running.
+    return subprocess.run(["grep", "-rlF", MARK, directory], capture_output=True, text=True).stdout.split()
+
+
 class Release:
     """A release's binary and its `consul` symlink. `version` is the highest cluster version that it supports."""
 
@@ -53,8 +63,17 @@ class Release:
         (self.bin / "consul").symlink_to("trimaran")
 
 
+@dataclass
+class Releases:
+    """The first release, the previous release, and the release under test."""
+
+    first: Release
+    old: Release
+    new: Release
+
+
 class Service:
-    """A server, agent or proxy. Its command line is the same for both releases."""
+    """A server, agent or proxy. Its command line is the same for all releases."""
 
     def __init__(self, lab: Lab, name: str, line: list[str]) -> None:
         self.lab = lab
@@ -67,7 +86,9 @@ class Service:
     def start(self, release: Release) -> None:
         self.release = release
         command = [*self.enter, release.bin / self.line[0], *self.line[1:]]
-        self.process = self.lab.start(self.name, command, cwd=self.lab.directory)
+        # `consul` has no flag for the master key.
+        variables = {"TRIMARAN_ENCRYPTION_KEY_FILE": "master.key"} if self.line[0] == "consul" else {}
+        self.process = self.lab.start(self.name, command, variables, cwd=self.lab.directory)
 
     def check_running(self) -> None:
         check(self.process.is_running(), f"{self.name} exited:\n{self.process.own_output()[-2000:]}")
@@ -87,27 +108,31 @@ class Node(Service):
     def __init__(self, lab: Lab, name: str, line: list[str], number: int, url: str, peer_url: str) -> None:
         super().__init__(lab, name, line)
         self.enter = machines.enter(number)
+        self.host = address(number)
         self.url = url
         self.peer_url = peer_url
         self.data = lab.directory / name / "trimaran"
         self.data.parent.mkdir(exist_ok=True)
 
-    def files_with(self, text: str) -> list[str]:
-        # Ignore the exit status, since the node may delete files while grep is running.
-        return subprocess.run(["grep", "-rlF", text, self.data], capture_output=True, text=True).stdout.split()
-
 
 class Cluster(abc.ABC):
-    """A three-member cluster. The clients, agents and proxies run outside the machines, on the bridge network."""
+    """A three-member cluster with TLS, access control and encryption at rest.
 
+    The clients, agents and proxies run outside the machines, on the bridge network.
+    """
+
+    # The ports on which every member must require a client certificate.
+    tls_ports: tuple[int, ...]
+    begins_on_first_release = False
     groups = 3
     # The clients must write to all other groups during each stage.
     idle_groups = frozenset({METADATA_GROUP, DEFAULT_GROUP})
 
-    def __init__(self, lab: Lab, old: Release, new: Release) -> None:
+    def __init__(self, lab: Lab, releases: Releases) -> None:
         self.lab = lab
-        self.old = old
-        self.new = new
+        self.old = releases.old
+        self.new = releases.new
+        self.initial = releases.first if self.begins_on_first_release else releases.old
         self.certs = lab.directory / "certs"
         # The credential flags for operator commands.
         self.credentials: list[str] = []
@@ -116,6 +141,7 @@ class Cluster(abc.ABC):
         self.moving: list[Service] = []
         for bridge in machines.BRIDGE:
             run("ip", "address", "add", f"{bridge}/24", "dev", "wire")
+        run(self.initial.trimaran, "encryption", "keygen", lab.directory / "master.key")
         self.nodes = [self.node(number) for number in INITIAL_MEMBERS]
 
     @abc.abstractmethod
@@ -124,19 +150,33 @@ class Cluster(abc.ABC):
 
     @abc.abstractmethod
     def bootstrap(self) -> list[Workload]:
-        """Bootstraps the cluster and starts its clients, using the old release."""
+        """Bootstraps the cluster and starts its clients, using the initial release."""
 
     @abc.abstractmethod
     def successor(self, lost: Node) -> Node:
         """Prepares a replacement for a member that has lost its disk."""
 
-    @abc.abstractmethod
     def verify(self) -> None:
         """Checks the features that are specific to this cluster. Called at each stage."""
 
     @abc.abstractmethod
+    def check_access_control(self) -> None:
+        """Checks that users and ACLs are enforced."""
+
     def check_protection(self) -> None:
-        """Checks that users, ACLs and encryption are enforced. Called at each stage and after each restore."""
+        """Checks access control, TLS and encryption at rest. Called at each stage and after each restore."""
+        self.check_access_control()
+        wait_for("all members to report encryption", lambda: self.operate("encryption status").startswith("encrypted"))
+        for node in self.nodes:
+            check(not (files := files_with_plaintext(node.data)), f"{node.name} has plaintext in {files}")
+            for port in self.tls_ports:
+                check_rejected("CERTIFICATE_REQUIRED", lambda: self._connect_without_certificate(node.host, port))
+
+    def _connect_without_certificate(self, host: str, port: int) -> bytes:
+        context = ssl.create_default_context(cafile=self.certs / "ca.crt")
+        with context.wrap_socket(socket.create_connection((host, port), 30), server_hostname=host) as connection:
+            # In TLS 1.3, the client only learns that it was rejected when it reads.
+            return connection.recv(1)
 
     def check_old_commands(self) -> None:
         """Checks that the old CLI can administer the new members through their local socket."""
@@ -152,12 +192,16 @@ class Cluster(abc.ABC):
     def issue(self, *certificates: str) -> None:
         """Creates a CA, the given certificates, and a client certificate for the operator."""
         for words in ("init", "client root", *certificates):
-            run(self.old.trimaran, "certs", *words.split(), f"--dir={self.certs}")
+            run(self.initial.trimaran, "certs", *words.split(), f"--dir={self.certs}")
         self.credentials = self.tls("root")
 
     def tls(self, name: str) -> list[str]:
         own = self.certs / name
         return ["--cacert", f"{self.certs}/ca.crt", "--cert", f"{own}.crt", "--key", f"{own}.key"]
+
+    def kazoo_tls(self, name: str) -> dict[str, object]:
+        own = self.certs / name
+        return {"use_ssl": True, "ca": f"{self.certs}/ca.crt", "certfile": f"{own}.crt", "keyfile": f"{own}.key"}
 
     def command(self, release: Release, words: str, at: Node | None = None) -> str:
         """Runs a command on a member's machine."""
@@ -194,14 +238,23 @@ class Cluster(abc.ABC):
     def member_ids(self) -> set[int]:
         return {member["ID"] for member in json.loads(self.operate("member list -w json"))["members"]}
 
+    def shards(self) -> list[dict[str, str]]:
+        """Returns the rows of `shard ls`, keyed by column heading."""
+        headings, *rows = (re.split(r"  +", line) for line in self.operate("shard ls").splitlines())
+        return [dict(zip(headings, row)) for row in rows]
+
     def holds_all_shards(self) -> bool:
         """Returns true if every member has a replica of every shard and no shard is moving."""
-        listing = self.operate("shard ls")
-        rows = listing.splitlines()[1:]
-        for row in rows:
-            holders = re.split(r"  +", row)[4]
-            check(sorted(re.split("[, ]+", holders)) == sorted(node.name for node in self.nodes), listing)
-        return bool(rows)
+        shards = self.shards()
+        for shard in shards:
+            holders = list(shard.values())[4]
+            check(sorted(re.split("[, ]+", holders)) == sorted(node.name for node in self.nodes), str(shards))
+        return bool(shards)
+
+    def leader(self, shard: int) -> Node:
+        """Returns the leader of the shard with this position in `shards`."""
+        named = {node.name: node for node in self.nodes}
+        return wait_for("the leader of a shard", lambda: named.get(self.shards()[shard]["LEADER"]))
 
     def has_versions(self, version: int) -> bool:
         """Checks that the cluster reports the versions that the test expects to be running."""

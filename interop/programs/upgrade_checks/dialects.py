@@ -5,54 +5,65 @@ from __future__ import annotations
 import importlib
 import json
 
-from harness import check
-from zookeeper_checks.kazoo_client import connected
-
 from .agents import Agents
 from .clients import ZooKeeper
-from .cluster import INITIAL_MEMBERS, SMALL_FILES, SPARE, Cluster, Node, address, check_rejected
-from .history import MARK
+from .cluster import ENCRYPTION, INITIAL_MEMBERS, SMALL_FILES, SPARE, Cluster, Node, address, check_rejected
 from .workload import Workload
 
-HOSTS = [f"{address(number)}:2181" for number in INITIAL_MEMBERS]
+HOSTS = [f"{address(number)}:2281" for number in INITIAL_MEMBERS]
 MANAGEMENT = "6f1c0b52-7d0e-4c55-9a43-0d8f3b6e21aa"
 
 
 class ZooCfg(Cluster):
+    tls_ports = (2281, 2888)
+
     def node(self, number: int) -> Node:
         name = f"zk{number}"
         home = self.lab.directory / name
-        line = ["trimaran", "server", f"--zookeeper-config={home}.cfg", "--insecure", *SMALL_FILES]
-        node = Node(self.lab, name, line, number, "http://127.0.0.1:2379", f"http://{address(number)}:2888")
-        settings = ["tickTime=2000", "initLimit=10", "syncLimit=5", f"dataDir={home}", "clientPort=2181"]
+        line = ["trimaran", "server", f"--zookeeper-config={home}.cfg", ENCRYPTION, *SMALL_FILES]
+        node = Node(self.lab, name, line, number, "http://127.0.0.1:2379", f"https://{address(number)}:2888")
+        settings = ["tickTime=2000", "initLimit=10", "syncLimit=5", f"dataDir={home}", "secureClientPort=2281"]
+        settings += ["sslQuorum=true", "ssl.clientAuth=need"]
+        for prefix in ("ssl", "ssl.quorum"):
+            settings += [f"{prefix}.keyStore.location={self.certs / name}.pem"]
+            settings += [f"{prefix}.trustStore.location={self.certs}/ca.pem"]
         settings += [f"server.{it}={address(it)}:2888:3888" for it in INITIAL_MEMBERS]
         home.with_suffix(".cfg").write_text("\n".join(settings) + "\n")
         (home / "myid").write_text(f"{number}\n")
         return node
 
     def bootstrap(self) -> list[Workload]:
-        self.start(self.old)
+        self.issue(*(f"node {node.name} {node.host}" for node in self.nodes), "client app")
+        # Operator commands use the loopback port, which has no TLS.
+        self.credentials = []
+        (self.certs / "ca.pem").write_text((self.certs / "ca.crt").read_text())
+        for node in self.nodes:
+            parts = [(self.certs / f"{node.name}.{kind}").read_text() for kind in ("key", "crt")]
+            (self.certs / f"{node.name}.pem").touch(0o600)
+            (self.certs / f"{node.name}.pem").write_text("".join(parts))
+        self.start(self.initial)
         acl = importlib.import_module("kazoo.security").make_digest_acl("app", "secret", all=True)
-        options = {"auth_data": [("digest", "app:secret")], "default_acl": [acl]}
+        options = {"auth_data": [("digest", "app:secret")], "default_acl": [acl], **self.kazoo_tls("app")}
         return [Workload("zookeeper", ZooKeeper("kazoo1", HOSTS, **options), ZooKeeper("kazoo2", HOSTS, **options))]
 
     def successor(self, lost: Node) -> Node:
         return self.node(int(lost.name.removeprefix("zk")))
 
-    def check_protection(self) -> None:
+    def check_access_control(self) -> None:
         for host in HOSTS:
-            with connected(host) as anonymous:
-                check_rejected("NoAuth", lambda it=anonymous: it.get("/kazoo1"))
-
-    def verify(self) -> None:
-        # Prove that the plaintext search works, since the encrypted cluster relies on it finding nothing.
-        check(self.nodes[0].files_with(MARK), "the search finds no plaintext in plain files")
+            # This client has a valid certificate, but not the password that the ACL requires.
+            stranger = ZooKeeper("stranger", [host], **self.kazoo_tls("app")).kazoo
+            check_rejected("NoAuth", lambda: stranger.get("/kazoo1"))
+            stranger.stop()
+            stranger.close()
 
     def restore_flags(self, node: Node) -> list[str]:
         return [f"--zookeeper-config={node.data.parent}.cfg"]
 
 
 class ConsulLink(Cluster):
+    tls_ports = (8300, 8301)
+
     def _settings(self, certificate: str) -> dict[str, object]:
         return {
             "retry_join": [address(number) for number in INITIAL_MEMBERS],
@@ -81,7 +92,7 @@ class ConsulLink(Cluster):
     def bootstrap(self) -> list[Workload]:
         servers = [f"node server{number} {address(number)} server.dc1.consul" for number in (*INITIAL_MEMBERS, SPARE)]
         self.issue(*servers, "node agent client.dc1.consul")
-        self.start(self.old)
+        self.start(self.initial)
         self.agents = Agents(self, MANAGEMENT, ["consul", "agent"], self._settings("agent"))
         return [self.agents.workload()]
 
@@ -94,5 +105,5 @@ class ConsulLink(Cluster):
     def verify(self) -> None:
         self.agents.verify()
 
-    def check_protection(self) -> None:
+    def check_access_control(self) -> None:
         self.agents.check_acls()

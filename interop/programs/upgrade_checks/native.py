@@ -4,18 +4,29 @@ from __future__ import annotations
 
 import json
 
-from harness import Failure, check, free_port, run, wait_for
+from harness import Failure, check, free_port, wait_for
 
 from .agents import Agents
 from .clients import Etcd, ZooKeeper
-from .cluster import INITIAL_MEMBERS, METADATA_GROUP, SMALL_FILES, SPARE, Cluster, Node, Service, address, check_rejected
-from .history import MARK
+from .cluster import (
+    ENCRYPTION,
+    INITIAL_MEMBERS,
+    METADATA_GROUP,
+    SMALL_FILES,
+    SPARE,
+    Cluster,
+    Node,
+    Service,
+    address,
+    check_rejected,
+)
 from .workload import Workload
 
 MACHINES = (*INITIAL_MEMBERS, SPARE)
 ENDPOINTS = ",".join(f"{address(number)}:2379" for number in MACHINES)
 LOGIN = "app:battery-staple"
-ENCRYPTION = "--encryption-key-file=master.key"
+# Longer than the test, so that the lease must survive without being renewed.
+LEASE_SECONDS = 86400
 SETUP = [
     "keyspace create orders --shards 2 --partition / --protocol paxos",
     "keyspace create zookeeper --protocol zab",
@@ -62,6 +73,7 @@ def serving(name: str, prefix: str = "") -> list[str]:
 
 
 class Native(Cluster):
+    tls_ports = (2379, 2380)
     groups = 6
     idle_groups = frozenset({METADATA_GROUP})
     # The revision of `default` at the previous stage, which every watch has already passed.
@@ -94,13 +106,14 @@ class Native(Cluster):
     def bootstrap(self) -> list[Workload]:
         nodes = [f"node n{number} {address(number)}" for number in MACHINES]
         self.issue(*nodes, "node front 127.0.0.1", "client proxy", "client agent", "client app")
-        run(self.old.trimaran, "encryption", "keygen", self.lab.directory / "master.key")
         password = self.lab.directory / "root.password"
         password.touch(0o600)
         password.write_text("correct-horse")
-        self.start(self.old)
+        self.start(self.initial)
         for words in SETUP:
             self.operate(words)
+        self.lease = self.operate(f"lease grant {LEASE_SECONDS}").split()[1]
+        self.operate(f"put leased value --lease {self.lease}")
         management = json.loads(self.curl(self.nodes[0], "/v1/acl/bootstrap", "-XPUT"))["SecretID"]
         agent = ["trimaran", "agent", f"--join={ENDPOINTS}", ENCRYPTION, *self.tls("agent")]
         self.agents = Agents(self, management, agent, {})
@@ -123,17 +136,14 @@ class Native(Cluster):
         listen = f"127.0.0.1:{free_port()}"
         flags = [f"--listen={listen}", f"--endpoints={ENDPOINTS}", f"--keyspace={keyspace}"]
         group.append(Service(self.lab, name, ["trimaran", "proxy", *flags, *serving("front"), *self.tls("proxy")]))
-        group[-1].start(self.old)
+        group[-1].start(self.initial)
         client = self._etcd(name, listen)
         wait_for(f"{name} to serve", lambda: client.get(name, 1) is None)
         return client
 
     def _zookeeper(self, name: str) -> ZooKeeper:
         hosts = [f"{address(number)}:2281" for number in MACHINES]
-        own = self.certs / "app"
-        return ZooKeeper(
-            name, hosts, use_ssl=True, ca=f"{self.certs}/ca.crt", certfile=f"{own}.crt", keyfile=f"{own}.key"
-        )
+        return ZooKeeper(name, hosts, **self.kazoo_tls("app"))
 
     def successor(self, lost: Node) -> Node:
         self.operate(f"member remove {lost.name}")
@@ -141,17 +151,18 @@ class Native(Cluster):
 
     def verify(self) -> None:
         self.agents.verify()
+        lease = self.operate(f"lease timetolive {self.lease} --keys")
+        check(f"TTL({LEASE_SECONDS}s)" in lease and "[leased]" in lease, lease)
         if self.earlier_revision:
             self.operate(f"compaction --physical {self.earlier_revision}")
         self.earlier_revision = json.loads(self.operate("get any -w json"))["header"]["revision"]
         for node in self.nodes:
             check(any(node.data.rglob("*-values-*")), f"{node.name} has no files of large values")
 
-    def check_protection(self) -> None:
+    def check_access_control(self) -> None:
         self.agents.check_acls()
         for node in self.nodes:
             check_rejected("permission denied", lambda it=node: self._etcd("app", it.url).put("zone", 1, b"forbidden"))
-            check(not node.files_with(MARK), f"{node.name} has plaintext on its disk")
 
     def check_old_commands(self) -> None:
         for words, expected in OLD_COMMANDS.items():
@@ -164,5 +175,8 @@ class Native(Cluster):
             # `doctor` may report problems with the test machine, such as a slow disk.
             check("exited with 5:" in str(failure), str(failure))
 
-    def restore_flags(self, node: Node) -> list[str]:
-        return [*super().restore_flags(node), ENCRYPTION]
+
+class NativeSinceFirstRelease(Native):
+    """The same cluster, but its files, users, tokens, leases and sessions were all created by release 0.1."""
+
+    begins_on_first_release = True

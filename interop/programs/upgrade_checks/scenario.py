@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import shutil
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -11,7 +12,7 @@ from pathlib import Path
 from harness import check, run, step, wait_for
 
 from . import history, replicas
-from .cluster import Cluster, Node, Release, check_rejected
+from .cluster import ENCRYPTION, Cluster, Node, Release, check_rejected
 from .workload import Writer
 
 
@@ -29,9 +30,35 @@ class Scenario:
         self.version = cluster.old.version
         self.workloads = cluster.bootstrap()
         self.progress()
-        self.first_backup = self.save(cluster.old, "first")
+        # The backups from before each upgrade, oldest first.
+        self.backups: list[Backup] = []
+        self.states: list[history.Replica] = []
+        self._shards_to_fail = itertools.cycle(range(len(cluster.shards())))
+
+    def save_before_upgrade(self, release: Release) -> None:
+        self.backups.append(self.save(release, f"before-upgrade-from-{release.name}"))
         # A backup contains every group.
-        self.states = replicas.read_backup(self.first_backup.file.read_bytes())
+        self.states = replicas.read_backup(self.backups[-1].file.read_bytes())
+
+    def leave_first_release(self) -> None:
+        """Upgrades from release 0.1 and finishes that upgrade.
+
+        `stage` cannot be used until then, because it reads the replicas through a socket that 0.1 does not have.
+        """
+        cluster = self.cluster
+        self.save_before_upgrade(cluster.initial)
+        for node in cluster.nodes:
+            with step(f"{node.name}: {node.release.name}, SIGTERM, {cluster.old.name}"):
+                node.stop()
+                node.start(cluster.old)
+                cluster.wait_until_healthy()
+                self.progress()
+        for service in [*cluster.staying, *cluster.moving]:
+            service.stop()
+            service.start(cluster.old)
+        with self.stage("the old release finishes the upgrade from the first release"):
+            check(cluster.has_versions(cluster.initial.version), "the cluster did not begin on the first release")
+            cluster.operate("upgrade finish")
 
     def progress(self) -> None:
         """Waits until every client has completed another write, read, watch event and lock acquisition."""
@@ -79,6 +106,39 @@ class Scenario:
             # Every write now needs both remaining members, whichever release they run, and this member falls behind.
             self.progress()
             node.start(release)
+        if len({it.release for it in self.cluster.nodes}) > 1:
+            self.fail_leader_and_follower()
+
+    def roll(self, release: Release, *nodes: Node) -> None:
+        """Kills the members one at a time and starts them with `release`, all in a single stage."""
+        with self.stage(f"{', '.join(node.name for node in nodes)}: kill -9, {release.name}"):
+            for node in nodes:
+                node.kill()
+                self.progress()
+                node.start(release)
+                self.cluster.wait_until_healthy()
+
+    def fail_leader_and_follower(self) -> None:
+        """Kills the leader of a shard, and then a follower that runs the other release, if there is one.
+
+        Each call picks the next shard, so that a cluster with several protocols loses a leader under each of them.
+        """
+        cluster = self.cluster
+        shard = next(self._shards_to_fail)
+        name = "{KEYSPACE}/{SHARD}".format_map(cluster.shards()[shard])
+        with self.stage(f"a leader and a follower of {name} fail in a mixed-version cluster"):
+            leader = cluster.leader(shard)
+            self._crash(leader, "leader")
+            successor = cluster.leader(shard)
+            followers = [node for node in cluster.nodes if node is not successor]
+            self._crash(max(followers, key=lambda node: node.release is not leader.release), "follower")
+
+    def _crash(self, node: Node, role: str) -> None:
+        with step(f"  kill -9 of the {role}, {node.name} ({node.release.name})"):
+            node.kill()
+            self.progress()
+            node.start(node.release)
+            self.cluster.wait_until_healthy()
 
     def move_agents_and_proxies(self, release: Release) -> None:
         if self.cluster.moving:
@@ -105,6 +165,7 @@ class Scenario:
             successor.start(cluster.new)
             cluster.wait_until_healthy()
             wait_for("the old member ID to be replaced", lambda: len(before ^ cluster.member_ids()) == 2)
+        self.fail_leader_and_follower()
 
     def save(self, release: Release, name: str) -> Backup:
         acknowledged = {writer: writer.acknowledged.copy() for it in self.workloads for writer in it.writers}
@@ -118,10 +179,9 @@ class Scenario:
         for node in cluster.nodes:
             node.kill()
             shutil.rmtree(node.data)
-            flags = [*cluster.restore_flags(node), f"--bump-revision={bump}", "--mark-compacted"]
-            run(
-                *node.enter, cluster.new.trimaran, "ctl", "snapshot", "restore", backup.file, *flags, cwd=cluster.lab.directory
-            )
+            flags = [*cluster.restore_flags(node), ENCRYPTION, f"--bump-revision={bump}", "--mark-compacted"]
+            restore = [cluster.new.trimaran, "ctl", "snapshot", "restore", backup.file, *flags]
+            run(*node.enter, *restore, cwd=cluster.lab.directory)
         cluster.start(cluster.new)
         for writer, acknowledged in backup.acknowledged.items():
             stored = writer.stored()
@@ -148,10 +208,29 @@ def forward_back_forward(scenario: Scenario) -> None:
     scenario.switch(nodes[2], cluster.new, kill=False)
 
 
+def forward_back_forward_briefly(scenario: Scenario) -> None:
+    """Takes the same route in fewer stages, for a cluster that only differs from another one in its history."""
+    cluster = scenario.cluster
+    nodes = cluster.nodes
+    scenario.roll(cluster.new, *nodes)
+    scenario.roll(cluster.old, *nodes)
+    scenario.roll(cluster.new, nodes[0])
+    scenario.replace(nodes[1])
+    scenario.roll(cluster.new, nodes[2])
+
+
 def test(cluster: Cluster) -> None:
-    with step("the old release serves the clients, and saves a backup"):
+    with step(f"the {cluster.initial.name} release serves the clients"):
         scenario = Scenario(cluster)
-    forward_back_forward(scenario)
+    if cluster.begins_on_first_release:
+        scenario.leave_first_release()
+    with step("the old release enforces TLS, access control and encryption, and saves a backup"):
+        cluster.check_protection()
+        scenario.save_before_upgrade(cluster.old)
+    if cluster.begins_on_first_release:
+        forward_back_forward_briefly(scenario)
+    else:
+        forward_back_forward(scenario)
     with scenario.stage("the old commands work with the new members"):
         cluster.check_old_commands()
     with scenario.stage("`upgrade finish`, immediately followed by kill -9 of all members"):
@@ -170,5 +249,6 @@ def test(cluster: Cluster) -> None:
             workload.release_kept_lock()
     with step("the new release restores the backup from after the upgrade"):
         scenario.restore(last_backup, bump=10**9)
-    with step("the new release restores the backup of the old cluster"):
-        scenario.restore(scenario.first_backup, bump=2 * 10**9)
+    for billions, backup in enumerate(reversed(scenario.backups), start=2):
+        with step(f"the new release restores {backup.file.name}"):
+            scenario.restore(backup, bump=billions * 10**9)

@@ -134,6 +134,9 @@ class Installation:
         lines = [*(f"{name}={value}" for name, value in variables.items()), f". {self.shell_file}"]
         self.script.with_name("zkEnv.sh").write_text("\n".join(lines) + "\n")
 
+    def dry_run(self) -> str:
+        return run(self.script, "start-foreground", env={"TRIMARAN_DOCTOR": "true"}, timeout=120)
+
     def check_serves(self, *command: str | Path) -> None:
         """Runs the server, and checks that it still requires a login and has the znodes of all earlier runs."""
         process = self.lab.start("zookeeper", command)
@@ -159,10 +162,16 @@ def check_scripts(lab: Lab, releases: Releases) -> None:
 
     # Each replacement must also work after a rollback.
     site.restore_script()
-    run(*by_script, env={"TRIMARAN_DOCTOR": "true"}, timeout=120)
+    check("java.env" not in site.dry_run(), "`doctor` warns about a shell file that the script has read")
     for binary in (new, old):
         site.install(binary)
         site.check_serves(*by_script)
+
+    # Debian's script does not read `java.env`, so the server would no longer require a login.
+    environment = site.script.with_name("zkEnv.sh")
+    environment.write_text(environment.read_text().replace(f". {site.shell_file}", ""))
+    site.install(new)
+    check(f"sessionRequireClientSASLAuth in {site.shell_file}" in site.dry_run(), "`doctor` misses the lost setting")
 
     site.shell_file.unlink()
     site.config.write_text(site.config.read_text() + "sessionRequireClientSASLAuth=true\n")

@@ -88,7 +88,9 @@ impl Launch<'_> {
                 "this class runs a standalone server, but the configuration lists an ensemble";
             notices.reject("ZooKeeperServerMain", why, "remove the server.N lines");
         }
-        if !self.is_java() {
+        if self.is_java() {
+            self.report_unused_login_switches(file, keys, &mut notices);
+        } else {
             self.reject_shell_files(file, &mut notices);
         }
         self.report_script_variables(&mut notices, |key, value| {
@@ -111,7 +113,8 @@ impl Launch<'_> {
         properties
     }
 
-    fn reject_shell_files(&self, file: &Path, notices: &mut Notices) {
+    /// Returns the shell files that a startup script might read for the configuration in `file`.
+    fn shell_files(&self, file: &Path) -> BTreeSet<PathBuf> {
         // If the file is a symlink, a startup script may use the directory of either the link or
         // its target.
         let files = [std::path::absolute(file), file.canonicalize()].into_iter().flatten();
@@ -128,7 +131,12 @@ impl Launch<'_> {
         }
         // This file belongs to the operating system, and its variables are already in the environment.
         candidates.remove(Path::new("/etc/environment"));
-        for path in candidates.iter().filter(|it| it.symlink_metadata().is_ok() && !it.is_dir()) {
+        candidates.retain(|it| it.symlink_metadata().is_ok() && !it.is_dir());
+        candidates
+    }
+
+    fn reject_shell_files(&self, file: &Path, notices: &mut Notices) {
+        for path in self.shell_files(file) {
             let why = "this shell file may set ZooKeeper properties, such as required authentication, \
                  but Trimaran cannot evaluate shell files";
             let fix = format!(
@@ -136,6 +144,27 @@ impl Launch<'_> {
                  delete the file"
             );
             notices.reject(path.to_string_lossy(), why, &fix);
+        }
+    }
+
+    /// Warns if a shell file requires authentication, but the script did not pass that on to Java.
+    ///
+    /// Release 0.2 read all of these files, while Debian's script ignores `java.env` and
+    /// `JAVA_OPTS`. An upgrade could therefore silently turn off authentication. This is only a
+    /// warning, because a text search cannot tell whether the shell would have run the line.
+    fn report_unused_login_switches(&self, file: &Path, keys: &Keys, notices: &mut Notices) {
+        for path in self.shell_files(file).into_iter().filter(|it| it.is_file()) {
+            let text = std::fs::read_to_string(&path).unwrap_or_default();
+            for key in LOGIN_SWITCHES.into_iter().filter(|it| !keys.contains_key(*it)) {
+                let option = format!("-Dzookeeper.{key}=true");
+                if text.lines().any(|it| !it.trim_start().starts_with('#') && it.contains(&option))
+                {
+                    let why = "the startup script did not pass this property to Java, so clients \
+                         do not have to authenticate";
+                    let fix = "move the setting to zoo.cfg, or remove it from the file";
+                    notices.warn(format!("{key} in {}", path.display()), why, fix);
+                }
+            }
         }
     }
 

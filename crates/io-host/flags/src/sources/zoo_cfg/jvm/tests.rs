@@ -10,15 +10,15 @@ use std::fs;
 
 const LOGIN: &str = "-Dzookeeper.sessionRequireClientSASLAuth=true";
 
-/// Reads a `zoo.cfg` with the given Java options and environment variables. `files` are created as
-/// empty files in the same directory.
+/// Reads a `zoo.cfg` with the given Java options and environment variables. `files` are created in
+/// the same directory, and each contains a property that requires authentication.
 fn started(options: &[&str], variables: &[(&str, &str)], files: &[&str]) -> ZooCfg {
     let name = format!("trimaran-jvm-{}-{:?}", std::process::id(), std::thread::current().id());
     let dir = std::env::temp_dir().join(name);
     fs::create_dir_all(&dir).unwrap();
     fs::write(dir.join("zoo.cfg"), b"# \xe9\ndataDir=/no/zk\nclientPort=1").unwrap();
     for name in files {
-        fs::write(dir.join(name), "").unwrap();
+        fs::write(dir.join(name), format!("SERVER_JVMFLAGS={LOGIN}")).unwrap();
     }
     let jvm_option = options.iter().map(ToString::to_string).collect();
     let args = JvmArgs { jvm_option, ..JvmArgs::default() };
@@ -52,6 +52,15 @@ fn a_shell_file_is_rejected_without_a_java_command_line() {
         assert!(rejection.contains(name) && rejection.contains(USE_JAVA_WRAPPER), "{rejection}");
         assert_eq!(started(&[MAIN_CLASS], &[], &[name]).notices.check(), Ok(()));
     }
+}
+
+/// Regression test: Debian's script does not read `java.env`, but release 0.2 did. Switching from
+/// the symlink to that script turned off authentication without any warning.
+#[test]
+fn a_login_switch_in_a_shell_file_that_the_script_ignored_produces_a_warning() {
+    let warnings = started(&[MAIN_CLASS], &[], &["java.env"]).notices.warnings;
+    assert!(warnings[0].setting.starts_with("sessionRequireClientSASLAuth in "));
+    assert!(started(&[LOGIN, MAIN_CLASS], &[], &["java.env"]).notices.warnings.is_empty());
 }
 
 #[test]

@@ -51,6 +51,8 @@ def check_cluster_version_1(lab: Lab, releases: Releases) -> None:
         with cluster.running(release):
             if release is releases.first:
                 cluster.command(release, "put key kept")
+            doctor = [releases.new.trimaran, cluster.endpoints, "--dial-timeout=10s", "doctor"]
+            expect_failure("cluster version 1 is no longer supported", *doctor, code=UNHEALTHY)
             check_rejected_unchanged(cluster, releases, release, "needs at least 2")
     with cluster.running(releases.old):
         wait_for("version 2", lambda: "cluster version 2" in cluster.command(releases.old, "upgrade finish"))
@@ -93,6 +95,8 @@ def check_anonymous_etcd(lab: Lab, releases: Releases) -> None:
         with kazoo(port) as client:
             client.create("/znode", b"kept")
         check("closed, except for etcd" in cluster.command(new, "auth status"), "`auth status` does not warn")
+        _, report = attempt(new.trimaran, cluster.endpoints, "--dial-timeout=10s", "doctor")
+        check("still serves anonymous etcd clients" in report, f"`doctor` does not warn:\n{report}")
         for words in (
             "user add root:secret",
             "user add app:secret",

@@ -238,7 +238,7 @@ pub(super) mod tests {
         let responding = nodes.iter().filter(|node| node.status.is_some());
         let metrics = responding.map(|node| (node.member.id, MemberMetrics::default())).collect();
         let mut health = ClusterHealth::new(nodes, "raft", Some(cluster_status));
-        health.upgrade = Some(Upgrade { current: 1, target: 1, awaited: Vec::new() });
+        health.upgrade = Some(Upgrade { current: 3, target: 3, awaited: Vec::new() });
         ClusterFacts {
             health,
             metrics,

@@ -1,9 +1,10 @@
 //! Checks for clock skew and version skew between members.
 
 use crate::doctor::facts::ClusterFacts;
-use crate::doctor::finding::{Found, Severity};
+use crate::doctor::finding::{Finding, Found, Severity};
 use crate::doctor::metrics::Clock;
-use crate::upgrade::FINISH;
+use crate::upgrade::{FINISH, Upgrade};
+use proto::trimaranpb::exposure::Level;
 use std::collections::BTreeMap;
 
 /// The maximum acceptable clock skew. Synchronized clocks differ by only milliseconds.
@@ -49,7 +50,11 @@ pub(super) fn versions(cluster: &ClusterFacts) -> Found {
     Some(vec![Severity::Notice.finding(problem, impact, hint)])
 }
 
-/// Reports an upgrade that was started but not finished.
+/// Reports an upgrade that was started but not finished, and anything that must change before the
+/// members can be upgraded to this release.
+///
+/// A dry run of a command line cannot detect the latter, because it is recorded in the cluster's
+/// metadata rather than in a member's configuration.
 pub(super) fn upgrade(cluster: &ClusterFacts) -> Found {
     let upgrade = cluster.health.upgrade.as_ref()?;
     let finding = upgrade.is_under_way().then(|| {
@@ -61,14 +66,34 @@ pub(super) fn upgrade(cluster: &ClusterFacts) -> Found {
         };
         Severity::Notice.finding(upgrade.to_string(), impact, hint)
     });
-    Some(finding.into_iter().collect())
+    Some([version_1(upgrade), anonymous_etcd(cluster), finding].into_iter().flatten().collect())
+}
+
+/// Reports a cluster that is still at the version of release 0.1.
+fn version_1(upgrade: &Upgrade) -> Option<Finding> {
+    let problem = "cluster version 1 is no longer supported";
+    let impact = "members that are restarted with this release will fail to start";
+    let hint = format!("upgrade all members to 0.2 first, then run: {FINISH}");
+    (upgrade.current == 1).then(|| Severity::Critical.finding(problem, impact, hint))
+}
+
+/// Reports a closed cluster whose members still serve anonymous etcd clients, as release 0.2 can.
+/// This is only a warning, because the cluster may not have any such clients.
+fn anonymous_etcd(cluster: &ClusterFacts) -> Option<Finding> {
+    let mut reports = cluster.health.cluster_status.as_ref()?.exposures.values();
+    let is_allowed = cluster.health.has_users != Some(true)
+        && reports.any(|it| it.enforced() == Level::ClosedExceptEtcd);
+    let problem = "the cluster is closed, but still serves anonymous etcd clients";
+    let impact = "upgraded members will reject those clients or fail to start";
+    let hint = "if you store etcd keys, enable users first; see docs/operate/upgrade.md";
+    is_allowed.then(|| Severity::Warning.finding(problem, impact, hint))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::doctor::facts::tests::{cluster, nodes};
-    use crate::upgrade::Upgrade;
+    use proto::trimaranpb::Exposure;
 
     fn with(reported: &[(f64, f64)]) -> Found {
         let mut cluster = cluster(nodes(reported.len() as u64));
@@ -92,9 +117,26 @@ mod tests {
         let mut cluster = cluster(nodes(3));
         assert_eq!(upgrade(&cluster), Some(Vec::new()));
         cluster.health.upgrade =
-            Some(Upgrade { current: 1, target: 2, awaited: vec!["n2".into()] });
+            Some(Upgrade { current: 2, target: 3, awaited: vec!["n2".into()] });
         let hint = "upgrade or remove n2, then run: trimaran upgrade finish";
         assert_eq!(upgrade(&cluster).unwrap()[0].hint, hint);
+    }
+
+    #[test]
+    fn cluster_version_1_is_critical() {
+        let mut cluster = cluster(nodes(3));
+        cluster.health.upgrade = Some(Upgrade { current: 1, target: 1, awaited: Vec::new() });
+        assert_eq!(upgrade(&cluster).unwrap()[0].severity, Severity::Critical);
+    }
+
+    #[test]
+    fn anonymous_etcd_access_is_reported_until_users_are_enabled() {
+        let mut cluster = cluster(nodes(3));
+        let exposure = Exposure { enforced: Level::ClosedExceptEtcd.into(), ..Default::default() };
+        cluster.health.cluster_status.as_mut().unwrap().exposures.insert(1, exposure);
+        assert_eq!(upgrade(&cluster).unwrap()[0].severity, Severity::Warning);
+        cluster.health.has_users = Some(true);
+        assert_eq!(upgrade(&cluster), Some(Vec::new()));
     }
 
     #[test]

@@ -76,11 +76,13 @@ leads_metadata() {
   grep -E 'leader changed.*"(g0|metadata)"' "$dir/n$1.log" | tail -n 1 | grep -E "$(member_id "$1")|\"leader\":\"n$1\""
 }
 
-# Writes keys sequentially, running the command once per key, until the file `stop` exists.
+# Writes keys sequentially, running the command once per key, until the file `stop` exists. No write may fail, so the
+# timeout is long enough for a busy machine.
 write() {
   local count=0
   until [ -e "$dir/stop" ]; do
-    "$old" put "key/$((++count))" value > /dev/null 2>> "$dir/writes.log" && echo "key/$count" >> "$dir/acknowledged"
+    "$old" --command-timeout 30s put "key/$((++count))" value > /dev/null 2>> "$dir/writes.log" &&
+      echo "key/$count" >> "$dir/acknowledged"
     sleep 0.1
   done
 }

@@ -423,8 +423,10 @@ fn a_node_that_fills_up_before_the_others_frees_its_disk_after_a_deletion() {
     assert!(disks.status_of(LONE).contains(FULL));
 
     assert!(disks.transact("o", (0..KEYS_MAX).map(|key| vec![deletion(format!("k{key}"))])));
+    // History is compacted early only while a disk is full, so the node may keep the values that
+    // were deleted after that.
     wait_until("the lone node frees disk space", || {
-        disks.used(LONE) < 20 * MIB && !disks.status_of(LONE).contains(FULL)
+        disks.used(LONE) <= 32 * MIB - SEGMENT_BYTES && !disks.status_of(LONE).contains(FULL)
     });
     disks.await_health();
     wait_until("the server is ready", || disks.page(LONE, "/readyz").ends_with("ok\n"));

@@ -3,7 +3,7 @@
 name: trimaran
 
 x-node: &node
-  image: localhost/trimaran:0.2.0
+  image: localhost/trimaran:0.3.0
   pull_policy: never
   # A member that has been removed from the cluster exits with status 0, so it is not restarted.
   restart: on-failure

@@ -29,7 +29,7 @@ force:
   # Generates a new CA and certificate for existing data, if their Secret was lost.
   newCA: 0
 
-# The APIs that the Service exposes. With `auth` enabled, all of them reject anonymous clients.
+# The APIs that the Service exposes. With `auth` enabled, anonymous clients can neither read nor write data.
 apis:
   # Port 2379, which also serves the dashboard and the `trimaran` command. If it is off, members still use this port
   # among themselves.

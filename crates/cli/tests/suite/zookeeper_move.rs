@@ -149,6 +149,18 @@ fn the_node_refuses_to_start_if_zookeeper_has_run_since_the_import() {
     assert!(!machine.has(FENCE));
 }
 
+/// Regression test: the cluster started at version 2, which lets any client change a quota.
+#[test]
+#[ignore = "long"]
+fn an_imported_cluster_starts_at_the_newest_version() {
+    let machine = Machine::new("zookeeper-version");
+    machine.run(IMPORT);
+    let _running = machine.start();
+    let line = format!("--endpoints 127.0.0.1:{} upgrade status", machine.etcd);
+    let status = trimaran(&machine.dir, &line).ok();
+    assert!(status.contains("no member supports a newer version"), "{status}");
+}
+
 #[test]
 #[ignore = "long"]
 fn files_that_were_purged_copied_or_moved_away_are_accepted() {

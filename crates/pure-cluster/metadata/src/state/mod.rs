@@ -326,6 +326,16 @@ impl Metadata {
         (!due.is_empty()).then_some(Change::Confirm(due))
     }
 
+    /// Ends a rebuild that has not switched yet, since a quorum recovery cannot resume it. Keeps the
+    /// new shards if `has_switched`, meaning that the entry for the switch was committed and then
+    /// lost. Otherwise keeps the old shards.
+    pub fn end_rebuild(&mut self, has_switched: bool) {
+        if has_switched {
+            self.rebuilds.force_switch(&mut self.keyspaces);
+        }
+        self.rebuilds.forget(&mut self.keyspaces);
+    }
+
     /// Converts the metadata for a new cluster in which `me` is the only member and holds all
     /// shards. Used to recover from the loss of a quorum.
     pub fn rescued(mut self, me: Member) -> Self {
@@ -333,6 +343,8 @@ impl Metadata {
         let version = self.version();
         self.rebuilds.forget(&mut self.keyspaces);
         self.access.rescue(&self.keyspaces, version);
+        // The disks of the other members still hold the signing key.
+        self.access.users.forget_secret();
         self.keyspaces.rescue(self.applied, me.id);
         for member in self.members.all() {
             self.versions.forget(member.id);

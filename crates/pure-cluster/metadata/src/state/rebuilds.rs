@@ -268,6 +268,15 @@ impl Rebuilds {
         }
     }
 
+    /// Switches a running rebuild to its new shards, whichever stage it has reached.
+    pub(super) fn force_switch(&mut self, keyspaces: &mut Keyspaces) {
+        let Some(rebuild) = self.newest.as_mut().filter(|it| it.can_be_cancelled()) else { return };
+        rebuild.stage = RebuildStage::Copying;
+        let id = rebuild.id;
+        let outcome = self.update(keyspaces, id, RebuildUpdate::Switch(0));
+        invariant!(I239, outcome == Ok(true));
+    }
+
     /// Cancels any running rebuild and clears the state, which a backup or a new cluster cannot
     /// use.
     pub(super) fn forget(&mut self, keyspaces: &mut Keyspaces) {

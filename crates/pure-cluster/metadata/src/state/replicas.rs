@@ -40,14 +40,19 @@ impl Metadata {
             Role::Standby => MemberRole::Standby { follows: is_metadata },
             Role::Learner => MemberRole::Learner,
         };
-        let needed = |node| {
-            is_metadata && (self.members.is_departing(node) || self.keyspaces.has_holder(node))
-        };
+        let needed = |node| is_metadata && !self.has_left(node);
         let role_of_gone = |node| if needed(node) { MemberRole::Leaving } else { MemberRole::Gone };
         let gone = self.members.all_removed().map(|node| (node, role_of_gone(node)));
         let roles =
             self.members.all().map(|member| (member.id, role(member))).chain(gone).collect();
         DesiredMembers { by: if is_metadata { 0 } else { self.members.roles_changed().0 }, roles }
+    }
+
+    /// Returns true if a node has been removed, and no group needs it any longer.
+    pub fn has_left(&self, node: NodeId) -> bool {
+        self.members.gone(node).is_some()
+            && !self.members.is_departing(node)
+            && !self.keyspaces.has_holder(node)
     }
 
     /// Returns the ZooKeeper server list.

@@ -1,9 +1,9 @@
 //! Discards the token signing key when a member that knows it has been removed.
 //!
 //! The key is part of the metadata, so it is on every member's disk, and anyone who has it can sign
-//! a token for `root`. It is discarded only after the removed member has stopped receiving metadata
-//! entries, because that member would otherwise learn the new key too. The next login creates a new
-//! key, just as it does after a restore.
+//! a token for `root`. It is discarded once no group needs the removed member. The next login
+//! creates a new key, just as it does after a restore, and the leader holds that entry back until it
+//! has stopped replicating to the removed member.
 
 use super::Metadata;
 use crate::version::Version;

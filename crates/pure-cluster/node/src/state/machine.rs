@@ -147,7 +147,7 @@ impl GroupMachine {
     }
 
     /// Returns the rebuild progress of a loaded shard.
-    pub(crate) fn rebuild_state(&self) -> RebuildState {
+    pub fn rebuild_state(&self) -> RebuildState {
         self.service().map(State::rebuild_state).copied().unwrap_or_default()
     }
 

@@ -30,7 +30,7 @@ use recovery::rescue::{RescueOptions, Survivor};
 
 const ORDERS: &str = "orders";
 
-fn wanted(shards: usize, replicas: Option<usize>) -> NewKeyspace {
+pub(crate) fn wanted(shards: usize, replicas: Option<usize>) -> NewKeyspace {
     let partition = Partition { delimiter: b'/', depth: 1, skips_leading_delimiter: false };
     NewKeyspace {
         name: ORDERS.into(),
@@ -42,14 +42,14 @@ fn wanted(shards: usize, replicas: Option<usize>) -> NewKeyspace {
     }
 }
 
-fn create(cluster: &mut Cluster, at: usize, new: NewKeyspace) -> Vec<Keyspace> {
+pub(crate) fn create(cluster: &mut Cluster, at: usize, new: NewKeyspace) -> Vec<Keyspace> {
     match cluster.execute(at, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new)))) {
         Response::Keyspaces(all) => all,
         other => panic!("{other:?}"),
     }
 }
 
-fn put(key: &str) -> Request {
+pub(crate) fn put(key: &str) -> Request {
     let put = Put {
         key: Bytes::copy_from_slice(key.as_bytes()),
         value: Some("v".into()),
@@ -83,7 +83,7 @@ fn found(response: Response) -> RangeResult {
     }
 }
 
-fn is_done(response: &Response) -> bool {
+pub(crate) fn is_done(response: &Response) -> bool {
     matches!(
         response,
         Response::Service(ServiceResponse::Etcd(etcd::Response { result: Ok(_), .. }))
@@ -536,7 +536,7 @@ fn until_spread(cluster: &mut Cluster, at: usize, nodes: usize) {
     panic!("{last:?} of {nodes}:{}", cluster.summary());
 }
 
-fn all_is_there(cluster: &mut Cluster, at: usize, count: u64) {
+pub(crate) fn all_is_there(cluster: &mut Cluster, at: usize, count: u64) {
     let response = cluster.execute(at, read(range(KeyRange::From("c".into()), 0)));
     assert!(is_done(&response), "{response:?}:{}", cluster.summary());
     assert_eq!(found(response).count, count);

@@ -1,10 +1,15 @@
 //! Tests `recover quorum` on directories whose logs are damaged, quarantined, outdated or from
 //! another directory.
 
-use crate::harness::{Cluster, revision};
-use crate::scaling::wait;
+use crate::harness::{Cluster, plain, revision};
+use crate::keyspaces::{all_is_there, create, is_done, put, rescued, wanted};
+use crate::scaling::{metadata, wait};
 use journal::disk::{Disk, DiskOp};
 use journal::memory::MemoryDisk;
+use metadata::keyspace::KeyspaceChange;
+use metadata::rebuild::{RebuildKind, RebuildPlan, RebuildUpdate};
+use metadata::state::change::Change;
+use node::event::{Body, Response};
 use recovery::rescue::{self, CopySummary, RescueError, RescuePlan, Survivor};
 use std::time::Duration;
 
@@ -44,13 +49,16 @@ fn stop_all(cluster: &mut Cluster) {
 
 /// Corrupts the record that contains the value of `key`.
 fn damage(disk: &mut MemoryDisk, key: &str) {
-    let value = format!("<{key}>");
-    let position =
-        |content: &[u8]| content.windows(value.len()).position(|it| it == value.as_bytes());
+    damage_record(disk, format!("<{key}>").as_bytes());
+}
+
+/// Corrupts the first log record that contains these bytes.
+pub(crate) fn damage_record(disk: &mut MemoryDisk, bytes: &[u8]) {
+    let position = |content: &[u8]| content.windows(bytes.len()).position(|it| it == bytes);
     let segments = disk.contents().filter(|(file, _)| file.starts_with("wal-"));
     let mut found =
         segments.filter_map(|(file, content)| Some((file.to_owned(), position(content)?)));
-    let (file, offset) = found.next().expect("the key is in the log");
+    let (file, offset) = found.next().expect("the bytes are in the log");
     drop(found);
     assert!(disk.rot(&file, offset as u64, 1));
 }
@@ -193,4 +201,62 @@ fn a_log_that_is_damaged_again_during_its_repair_is_kept_along_with_the_first() 
     cluster.kill(0);
     let kept = default_of(&cluster.disks[..1]);
     assert_eq!((kept.keys, kept.is_quarantined), (6, true));
+}
+
+fn begin_resharding(cluster: &mut Cluster, keys: &[String]) {
+    let old = create(cluster, 0, wanted(2, None))[0].group(0);
+    assert!(keys.iter().all(|key| is_done(&cluster.execute(0, put(key)))));
+    let plan = RebuildPlan::new(RebuildKind::Reshape, old);
+    let change = KeyspaceChange::BeginRebuild(wanted(3, None), plan.into(), Default::default());
+    let response = cluster.execute(0, plain(Body::ChangeKeyspaces(change)));
+    assert!(matches!(response, Response::Keyspaces(_)), "{response:?}");
+}
+
+/// Returns the keyspace of each shard that a rescue from this disk reports as kept.
+fn kept_shards(disk: &MemoryDisk) -> Vec<String> {
+    rescue::choose(&[look(disk)]).unwrap().shards.into_iter().map(|it| it.keyspace).collect()
+}
+
+/// Regression test: the report listed the new shards as kept, but they were dropped, along with
+/// every write since the resharding.
+#[test]
+fn a_rescue_keeps_the_new_shards_if_only_the_entry_for_the_switch_is_lost() {
+    let mut cluster = Cluster::new();
+    let keys: Vec<_> = (0..20).map(|number| format!("customer-{number}/name")).collect();
+    begin_resharding(&mut cluster, &keys[..10]);
+    assert_eq!(kept_shards(&cluster.disks[0]), ["default", "orders", "orders"]);
+    cluster.run(|it| !metadata(it).rebuilds().newest().unwrap().is_running());
+    assert!(keys[10..].iter().all(|key| is_done(&cluster.execute(0, put(key)))));
+    wait(&mut cluster, Duration::from_secs(1));
+
+    let rebuild = metadata(&cluster).rebuilds().newest().unwrap().clone();
+    let switch = RebuildUpdate::Switch(rebuild.highest_revision);
+    let entry = Change::UpdateRebuild(rebuild.id, switch).encode();
+    cluster.kill(0);
+    damage_record(&mut cluster.disks[0], &entry);
+    assert!(plan(&cluster.disks[..1]).metadata.lost_entries > 0);
+    assert_eq!(kept_shards(&cluster.disks[0]), ["default", "orders", "orders", "orders"]);
+    let (mut alone, _) = rescued(&mut cluster, &[0]);
+    all_is_there(&mut alone, 0, 20);
+
+    // If a new shard is damaged too, the complete old shards are used, and the report says so.
+    for _ in 0..2 {
+        damage_record(&mut cluster.disks[0], keys[0].as_bytes());
+    }
+    assert_eq!(plan(&cluster.disks[..1]).unknown_groups.len(), 3);
+}
+
+/// Regression test: the shard was reported as kept, although it was missing keys of any age.
+#[test]
+fn a_rescue_reports_a_shard_as_lost_if_its_initial_copy_is_damaged() {
+    let mut cluster = Cluster::new();
+    begin_resharding(&mut cluster, &["customer-0/name".into()]);
+    cluster.run(|it| !metadata(it).rebuilds().newest().unwrap().is_running());
+    wait(&mut cluster, Duration::from_secs(1));
+    cluster.kill(0);
+    // Damage the key in the log of the old shard, and then in that of the new one.
+    for _ in 0..2 {
+        damage_record(&mut cluster.disks[0], b"customer-0/name");
+    }
+    assert_eq!(rescued(&mut cluster, &[0]).1.len(), 1);
 }

@@ -783,6 +783,41 @@ fn a_new_token_key_does_not_enable_authentication() {
     assert_eq!(response, Response::Users(Err(UsersError::Disabled)));
 }
 
+/// Regression test: the new key reached the removed member if a client logged in immediately.
+#[test]
+fn a_removed_member_never_receives_the_current_signing_key() {
+    let key_of = |cluster: &Cluster, at: usize| {
+        cluster.nodes[at].as_ref().unwrap().lane.metadata().unwrap().users().identity().secret
+    };
+    for offset in 0..3 {
+        let mut cluster = secured();
+        let removed = (cluster.leader() + offset) % 3;
+        let at = (removed + 1) % 3;
+        let id = cluster.nodes[removed].as_ref().unwrap().me;
+        let removal = about(KEYSPACE, Body::ChangeMembers(MemberChange::Remove(id)));
+        cluster.submit(at, of(&user("root"), removal));
+        cluster.run(|it| key_of(it, at).is_empty());
+
+        let key = Bytes::from_static(b"the key after the removal");
+        let login = Body::ChangeUsers(UsersChange::SetSecret(key.clone()));
+        cluster.execute(at, Request::new(Caller::Node, KEYSPACE, login));
+        cluster.run(|it| key_of(it, at) == key && it.removed.contains(&removed));
+        let has_key = |at: usize| {
+            let mut files = cluster.disks[at].contents();
+            files.any(|(_, content)| content.windows(key.len()).any(|it| it == key))
+        };
+        assert!(has_key(at) && !has_key(removed));
+    }
+}
+
+/// Regression test: the disk of a lost member could still sign tokens for the recovered cluster.
+#[test]
+fn a_quorum_recovery_discards_the_signing_key() {
+    let (recovered, _) = crate::keyspaces::rescued(&mut secured(), &[0]);
+    let identity = recovered.nodes[0].as_ref().unwrap().lane.metadata().unwrap().users().identity();
+    assert!(identity.enabled && identity.secret.is_empty());
+}
+
 /// Regression test: by reusing a client ID, a user could get the cached response of a deleted user
 /// with the same name.
 #[test]

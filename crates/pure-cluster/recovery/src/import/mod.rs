@@ -332,6 +332,9 @@ impl Importer {
             shards: Vec::from([Shard::new(Vec::new(), NodeId::default())]),
         };
         self.metadata.apply(Index(1), Some(Change::CreateKeyspace(keyspace)));
+        // Data with ACLs keeps its cluster version when it is restored. This data has none yet, and
+        // no earlier release to roll back to.
+        self.metadata.apply(Index(1), Some(Change::RaiseVersion(model::Version::NEWEST)));
         self.metadata = self.metadata.clone().rebootstrapped(self.bootstrap.clone(), false);
         let shard = self.metadata.keyspaces().all().find_map(|it| it.group(0));
         let shard = KeyspaceId(shard.ok_or(ImportError::Keyspace(id))?.0);

@@ -10,8 +10,10 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use base::{GroupId, Index};
 use consensus::kind::ProtocolKind;
+use metadata::keyspace::Shard;
 use metadata::member::{Member, Role};
 use metadata::state::Metadata;
+use model::machine::rebuild::ShardPhase;
 use node::state::machine::GroupMachine;
 
 /// Returns a plan that describes the state that the new cluster would start with. Does not modify
@@ -110,9 +112,42 @@ impl BestCopies {
                 best.replay(group, history, &copies)?;
             }
         }
+        best.end_rebuild();
         match survivors.iter().find_map(Survivor::damage) {
             Some(damage) if best.metadata().is_err() => Err(RescueError::Damaged(damage.into())),
             _ => Ok(best),
+        }
+    }
+
+    /// Chooses between the old and the new shards of a rebuild that has not switched, according to
+    /// the recovered metadata.
+    ///
+    /// That metadata can be older than the shards. A new shard only opens after the switch has been
+    /// committed, so an open one proves that the old shards are out of date.
+    fn end_rebuild(&mut self) {
+        let Ok(metadata) = self.metadata() else { return };
+        let Some(rebuild) = metadata.rebuilds().newest().filter(|it| it.can_be_cancelled()) else {
+            return;
+        };
+        let Some(staging) = metadata.keyspaces().get(rebuild.target()) else { return };
+        let new_shards: Vec<GroupId> = staging.shards.iter().map(|it| it.group).collect();
+        let has_reached = |group: &GroupId, phase: ShardPhase| {
+            let state = self.groups.get(group).map(|it| it.machine.rebuild_state());
+            state.is_some_and(|it| (it.rebuild, it.phase) >= (rebuild.id, phase))
+        };
+        let has_switched = new_shards.iter().any(|it| has_reached(it, ShardPhase::Open));
+        let is_complete = new_shards.iter().all(|it| has_reached(it, ShardPhase::Filled));
+        let has_copy = |it: &Shard| self.groups.get(&it.group).is_some_and(GroupCopy::has_state);
+        let old = metadata.keyspaces().get(rebuild.keyspace());
+        let has_old_shards = old.is_some_and(|it| it.shards.iter().all(has_copy));
+        // A complete but stale keyspace is better than one with missing shards.
+        let keeps_new_shards = has_switched && (is_complete || !has_old_shards);
+        if has_switched && !keeps_new_shards {
+            self.unknown_groups.extend(new_shards);
+        }
+        let machine = self.groups.get_mut(&GroupId::METADATA).map(|it| &mut it.machine);
+        if let Some(GroupMachine::Metadata(metadata)) = machine {
+            metadata.end_rebuild(keeps_new_shards);
         }
     }
 
@@ -168,9 +203,20 @@ impl BestCopies {
             unconfirmed_entries: uncommitted.len() as u64,
             lost_entries: last_written.max(last_committed).0 - index.0,
         };
+        if self.is_partly_filled(group, &copy) {
+            return Ok(());
+        }
         self.summaries.insert(group, summary);
         self.groups.insert(group, copy);
         Ok(())
+    }
+
+    /// Returns true if a rebuild created this shard, and the copy has not received all of its initial
+    /// data. Such a copy is missing arbitrary keys, and not just the latest writes.
+    fn is_partly_filled(&self, group: GroupId, copy: &GroupCopy) -> bool {
+        let is_rebuilt = self.metadata().is_ok_and(|it| it.rebuilds().fills(it.keyspaces(), group));
+        let state = copy.machine.rebuild_state();
+        is_rebuilt && (state.rebuild == Index::ZERO || state.phase == ShardPhase::Filling)
     }
 
     pub(super) fn metadata(&self) -> Result<&Metadata, RescueError> {

@@ -37,8 +37,8 @@ pub struct RescuePlan {
     pub has_authentication: bool,
     /// The state of each shard, beginning with `default`.
     pub shards: Vec<Chosen>,
-    /// The groups that were created after the recovered metadata was written. They do not belong to
-    /// any known keyspace, so their data is lost.
+    /// The groups that were created or put into service after the recovered metadata was written.
+    /// They do not belong to any known keyspace, so their data is lost.
     pub unknown_groups: Vec<GroupId>,
 }
 

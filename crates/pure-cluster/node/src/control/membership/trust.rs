@@ -24,9 +24,7 @@ pub(crate) fn trust_in(host: &ReplicaHost, node: NodeId) -> Trust {
 /// Returns the trust level of a removed member. It stays fully trusted until every group has
 /// committed its removal, because it may still be needed for a quorum.
 pub(super) fn of_former_member(host: &ReplicaHost, node: NodeId) -> Trust {
-    let is_needed = host
-        .metadata()
-        .is_some_and(|it| it.members().is_departing(node) || it.keyspaces().has_holder(node));
+    let is_needed = host.metadata().is_some_and(|it| !it.has_left(node));
     // Ignore dormant replicas, which never learn of later configurations.
     let votes_in = |group| {
         let replica = host.groups.get(group).filter(|_| host.groups.holds(group));

@@ -6,6 +6,8 @@
 //! rejects the removal of a voter if the remaining responsive voters would not form a quorum. That
 //! check has to happen when the change is proposed, because applying an entry must be deterministic
 //! and cannot depend on which nodes are reachable.
+//!
+//! The leader also delays a change to the users while a removed member could still receive it.
 
 use super::ReplicatedLog;
 use crate::peer::wire::NotProposed;
@@ -17,6 +19,7 @@ use consensus::members::{self, ChangeError};
 use metadata::member::Role;
 use metadata::state::Metadata;
 use metadata::state::change::Change;
+use metadata::users::UsersChange;
 
 /// Returns the changes after the applied index, oldest first.
 pub(crate) fn pending_changes(log: &ReplicatedLog, applied: Index) -> impl Iterator<Item = Change> {
@@ -63,7 +66,26 @@ pub(crate) fn blocks_voter_changes(
         || moving.iter().all(|node| !metadata.members().has_role(*node, Role::Voter))
 }
 
-/// Returns the reason to reject this membership change, if some group could not carry it out now.
+/// Returns true if a member whose removal is complete could receive this change, which may contain
+/// a new signing key or password hash.
+///
+/// The metadata discards the signing key as soon as a removal is complete, but the node only stops
+/// sending to that member on its next tick.
+fn could_reach_removed_member(
+    turn: &TurnContext<'_>,
+    log: &ReplicatedLog,
+    metadata: &Metadata,
+    change: &UsersChange,
+) -> bool {
+    let still_receives = |node| metadata.has_left(node) && !turn.outgoing.removed.contains(&node);
+    // A pending change may complete a removal. A key that follows it would never be discarded.
+    let is_key = matches!(change, UsersChange::SetSecret(_) | UsersChange::Enable { .. });
+    let mut pending = pending_changes_and_gaps(log, metadata.applied());
+    log.participants().into_iter().any(still_receives)
+        || is_key && pending.any(|it| !matches!(it, Some(Change::Users(_))))
+}
+
+/// Returns the reason to reject this metadata change, if some group could not carry it out now.
 /// Voters change one at a time, except for a member that is blocking the current change (see
 /// [`blocks_voter_changes`]).
 pub(crate) fn reason_to_reject(
@@ -73,6 +95,9 @@ pub(crate) fn reason_to_reject(
     body: &Bytes,
 ) -> Option<NotProposed> {
     let (node, change) = match Change::decode(body).ok()? {
+        Change::Users(change) if could_reach_removed_member(turn, log, metadata, &change) => {
+            return Some(NotProposed::NotLeader);
+        }
         // A repeated request is a no-op that waits for the original change.
         Change::Promote(node) if metadata.members().is_arriving(node) => return None,
         Change::Remove { node, .. } if metadata.members().is_departing(node) => return None,

@@ -724,8 +724,13 @@ impl Replica {
         self.log.leads()
             || !self.is_dormant
                 && !self.state.is_stuck
-                && self.checkpoints.fetch.is_none()
+                && !self.is_fetching()
                 && self.log.members().votes(self.log.me)
+    }
+
+    /// Returns true if this replica is so far behind that it is fetching a checkpoint.
+    pub(crate) const fn is_fetching(&self) -> bool {
+        self.checkpoints.fetch.is_some()
     }
 
     /// Returns true if this replica is blocked on a large value that is unreadable, as opposed to

@@ -513,3 +513,40 @@ fn a_metadata_leader_that_was_dropped_from_default_removes_its_dead_successor() 
     cluster.execute(leader, plain(Body::ChangeMembers(MemberChange::Remove(new))));
     assert!(!metadata(&cluster).members().has(new));
 }
+
+/// Returns a cluster of three whose last member has been down for a while, and that member's ID.
+fn with_member_down(prepare: impl FnOnce(&mut Cluster)) -> (Cluster, NodeId) {
+    let mut cluster = Cluster::started(|name, seed| {
+        let usual = options(name, seed);
+        BootOptions { repair: ReplacementPolicy { replace_after: None, ..usual.repair }, ..usual }
+    });
+    cluster.run(Cluster::led);
+    prepare(&mut cluster);
+    wait(&mut cluster, Duration::from_secs(5));
+    let down = id(&cluster, 2);
+    cluster.kill(2);
+    wait(&mut cluster, Duration::from_secs(15));
+    (cluster, down)
+}
+
+/// Regression test: some shards were assigned to that member alone, which then could not be removed.
+#[test]
+fn lowering_the_replica_count_leaves_no_shard_to_a_member_that_is_down() {
+    let (mut cluster, down) = with_member_down(|it| drop(create(it, 0, 6, 3)));
+    let change = KeyspaceChange::Replicate { keyspace: KeyspaceId::named("orders"), replicas: 1 };
+    cluster.execute(0, plain(Body::ChangeKeyspaces(change)));
+    wait(&mut cluster, Duration::from_secs(10));
+    assert!(metadata(&cluster).keyspaces().shards().all(|it| it.nodes != [down]));
+
+    cluster.execute(0, plain(Body::ChangeMembers(MemberChange::Remove(down))));
+    assert!(!metadata(&cluster).members().has(down));
+    cluster.run(|it| metadata(it).keyspaces().shards().all(|it| it.nodes.len() == 1 && !it.moving));
+}
+
+/// Regression test: the new keyspace had shards without a quorum.
+#[test]
+fn a_new_keyspace_with_two_replicas_avoids_a_member_that_is_down() {
+    let (mut cluster, down) = with_member_down(|_| {});
+    assert!(matches!(create(&mut cluster, 0, 6, 2), Response::Keyspaces(_)));
+    assert!(metadata(&cluster).keyspaces().shards().all(|it| !it.nodes.contains(&down)));
+}

@@ -4,11 +4,11 @@
 use crate::encryption::{is_encrypted, master};
 use crate::harness::{Cluster, about, delete, options, pair, plain, put, result, revision};
 use crate::scaling::{create, grow, id, is_settled, lane, metadata, voters, wait};
-use base::{GroupId, KeyspaceId};
+use base::{GroupId, KeyspaceId, WatchKey};
 use etcd::{Command, Compact, DeleteRange, KeyRange, LeaseGrant, Txn, TxnOp};
 use journal::disk::DiskOp;
 use model::Unavailable;
-use node::event::{Body, MemberChange, Note, Response};
+use node::event::{Body, Event, MemberChange, Note, Response, WatchEvent};
 use node::lane::boot::{BootOptions, ReplacementPolicy};
 use std::cell::Cell;
 use std::rc::Rc;
@@ -185,6 +185,25 @@ fn a_voter_without_space_to_catch_up_forwards_requests_and_counts_as_full() {
     leave_free(&mut cluster, 2, AMPLE_BYTES);
     wait(&mut cluster, MOMENT);
     revision(&cluster.put(2, "k", "w"));
+}
+
+/// Regression test: the watch started at the revision where the replica had stopped, and received
+/// old changes as if they were new.
+#[test]
+fn a_new_watch_on_a_voter_without_space_to_catch_up_starts_at_the_current_revision() {
+    let mut cluster = started(3);
+    leave_free(&mut cluster, 2, DATA_BYTES / 2);
+    cluster.kill(2);
+    wait(&mut cluster, MOMENT);
+    store(&mut cluster, KeyspaceId::DEFAULT, 900);
+    cluster.start(2);
+    cluster.run(|it| has_rejected(it, 2));
+    let current = revision(&cluster.put(2, "k", "v"));
+
+    let open = crate::watches::open(KeyRange::One("k".into()), None, 10);
+    cluster.step(2, Event::Watch { key: WatchKey(1), open });
+    wait(&mut cluster, MOMENT);
+    assert_eq!(cluster.watched, [(WatchKey(1), WatchEvent::Opened { revision: current })]);
 }
 
 /// Regression test: the in-memory size of the values was compared with their file size, so the node

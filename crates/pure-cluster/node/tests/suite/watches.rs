@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 const MANY: u64 = 2000;
 const PLENTY: u32 = 1000;
 
-fn open(range: KeyRange, from: Option<u64>, credit: u32) -> WatchOpen {
+pub(crate) fn open(range: KeyRange, from: Option<u64>, credit: u32) -> WatchOpen {
     WatchOpen {
         caller: Caller::Anonymous,
         keyspace: KEYSPACE,

@@ -555,7 +555,9 @@ fn takes(host: &ReplicaHost, now: Time, group: GroupId, request: &Request) -> bo
         it.log.is_leaderless_for(now, host.election_timeout() / 2)
             && (needs_leader(request) || it.machine().applied() < request.shown)
     };
-    group > GroupId::METADATA
-        && host.can_serve(group)
-        && !host.groups.get(group).is_some_and(is_stuck)
+    // A recovery reads from the replica that it has chosen. That replica may not know that it is a
+    // voter, if the entry that made it one is in its quarantined log.
+    let is_chosen = request.only_node() == Some(host.own.me);
+    let can_respond = host.can_serve(group) && !host.groups.get(group).is_some_and(is_stuck);
+    group > GroupId::METADATA && (is_chosen || can_respond)
 }

@@ -144,7 +144,7 @@ impl WatchTable {
         }
         let is_pinned = open.shard.is_some();
         let entry = WatchEntry { keyspace, group, is_relayed: false, is_pinned, request, purpose };
-        if let Some(service) = relayed_service(&host.groups, group, keyspace) {
+        if let Some(service) = relayed_service(host, group, keyspace) {
             if service != open.filter.service() {
                 return Err(BadRequest::NoSuchKeyspace.into());
             }
@@ -334,10 +334,10 @@ impl WatchTable {
     /// heartbeat interval.
     pub(crate) fn tick(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
         for group in core::mem::take(&mut self.watched) {
-            let is_held = host.groups.holds(group);
+            let is_stale = is_stale(host, group);
             let conditions = poll_conditions(host, group);
             let Some(replica) = host.groups.get_mut(group) else { continue };
-            if !is_held || replica.is_left_behind() || host.disk.space.account.has_rejected(group) {
+            if is_stale {
                 self.relay(group, &mut replica.watches);
             }
             let responses = replica.watches.polls.respond(now, replica.state.service(), conditions);
@@ -424,7 +424,7 @@ impl WatchTable {
         let group = shard_of_keys(&host.groups, entry.keyspace, &start.filter().keys())
             .map_err(WatchEvent::Error)?;
         let is_local = deadline.is_none()
-            && relayed_service(&host.groups, group, entry.keyspace).is_none()
+            && relayed_service(host, group, entry.keyspace).is_none()
             && host.groups.get(group).is_some_and(|it| host.groups.is_filled(it));
         let is_relayed = if is_local
             && let Some(Replica { watches, state, log, .. }) = host.wake(now, group)
@@ -592,13 +592,26 @@ impl WatchTable {
 
 /// Returns the shard's service if a new watch has to be relayed, because the shard has no local
 /// replica or the replica is still catching up.
-fn relayed_service(groups: &Groups, group: GroupId, keyspace: KeyspaceId) -> Option<ServiceKind> {
+fn relayed_service(
+    host: &ReplicaHost,
+    group: GroupId,
+    keyspace: KeyspaceId,
+) -> Option<ServiceKind> {
+    let replica = host.groups.get(group);
     if group == GroupId::DEFAULT {
-        let is_behind = groups.get(group).is_some_and(Replica::is_left_behind);
-        return (!groups.holds(group) || is_behind).then(ServiceKind::default);
+        let is_behind = is_stale(host, group) || replica.is_some_and(Replica::is_fetching);
+        return is_behind.then(ServiceKind::default);
     }
-    let is_here = groups.holds(group) && groups.get(group).is_some_and(Replica::is_caught_up);
-    groups.keyspace(keyspace).filter(|_| !is_here).map(|it| it.service)
+    let is_here = !is_stale(host, group) && replica.is_some_and(Replica::is_caught_up);
+    host.groups.keyspace(keyspace).filter(|_| !is_here).map(|it| it.service)
+}
+
+/// Returns true if this node has no replica that keeps up with the group, so that neither new nor
+/// existing watches can be served locally.
+fn is_stale(host: &ReplicaHost, group: GroupId) -> bool {
+    !host.groups.holds(group)
+        || host.groups.get(group).is_some_and(Replica::is_left_behind)
+        || host.disk.space.account.has_rejected(group)
 }
 
 /// Returns whether the local replica can expect more entries, and how long a poll may wait for

@@ -573,8 +573,17 @@ fn read_from_shard(cluster: &mut Cluster, at: usize) -> Option<Vec<Bytes>> {
 /// replica on `survivor`.
 fn recover_shard(cluster: &mut Cluster, lost: usize, survivor: usize) {
     let removed = vec![id(cluster, lost)];
-    let survivor = Some(id(cluster, survivor));
     cluster.kill(lost);
+    recover_from(cluster, survivor, removed, Vec::new());
+}
+
+fn recover_from(
+    cluster: &mut Cluster,
+    survivor: usize,
+    removed: Vec<NodeId>,
+    non_voting: Vec<NodeId>,
+) {
+    let survivor = Some(id(cluster, survivor));
     wait(cluster, Duration::from_secs(3));
     let keyspace = metadata(cluster).keyspaces().of_shard(SHARD).unwrap();
     let new = NewKeyspace {
@@ -588,12 +597,37 @@ fn recover_shard(cluster: &mut Cluster, lost: usize, survivor: usize) {
     let plan = RebuildPlan {
         lost: vec![LostShard { group: SHARD, survivor, is_uploaded: false }],
         removed,
+        non_voting,
         ..RebuildPlan::new(RebuildKind::Recover, Some(SHARD))
     };
     let begin = KeyspaceChange::BeginRebuild(new, plan.into(), Default::default());
     let response = cluster.execute(0, as_administrator(Body::ChangeKeyspaces(begin)));
     assert!(matches!(response, Response::Keyspaces(_)), "{response:?}");
     cluster.run(|it| metadata(it).rebuilds().newest().unwrap().stage == RebuildStage::Done);
+}
+
+/// Regression test: the replica's checkpoint predated its vote, so it declined to export its data.
+#[test]
+fn a_shard_is_recovered_from_a_damaged_member_that_it_had_moved_to() {
+    for offset in 1..3 {
+        let cluster = &mut Cluster::new();
+        cluster.run(Cluster::led);
+        create(cluster, 0, 1, 1);
+        write_to_shard(cluster, "first");
+        let at = ((0..3).find(|at| lane(cluster, *at).holds(SHARD)).unwrap() + offset) % 3;
+        place(cluster, [at]);
+        cluster.run(is_settled);
+        for value in ["kept", "<damaged>", "last"] {
+            write_to_shard(cluster, value);
+        }
+        wait(cluster, Duration::from_secs(1));
+        cluster.kill(at);
+        crate::rescue::damage_record(&mut cluster.disks[at], b"<damaged>");
+        cluster.start(at);
+
+        recover_from(cluster, at, Vec::new(), vec![id(cluster, at)]);
+        assert_eq!(read_from_shard(cluster, at), Some(vec!["kept".into()]));
+    }
 }
 
 /// With two initial replicas, the lost replica is recreated with the initial membership. The other

@@ -193,6 +193,41 @@ fn a_removed_member_rejoins_on_its_old_directory_only_if_it_is_desired() {
     wait_until("n2 serves again", || call(second, &["get", "k"]).out == "k\nv\n");
 }
 
+/// Regression test: the node served a second, empty cluster at its old address.
+#[test]
+#[ignore = "long"]
+fn a_removed_initial_member_does_not_bootstrap_again() {
+    let dir = directory("emptied-removed");
+    let [first, second] = [(); 2].map(|()| ports::<2>());
+    let initial_member = || {
+        let mut server = command();
+        server.args(["server", "--name=n1", "--data-dir", text(&dir.join("n1"))]);
+        server.arg(format!("--listen-client-urls=http://127.0.0.1:{}", first[0]));
+        server.arg(format!("--listen-peer-urls=http://127.0.0.1:{}", first[1]));
+        server.arg("--desired-members=n1,n2").stderr(Stdio::null());
+        server
+    };
+    let members = format!("n1=http://127.0.0.1:{}", first[1]);
+    let endpoint = format!("--endpoints=127.0.0.1:{}", second[0]);
+    let mut pod = Running::start(initial_member());
+    let _second = Running::start(with_shared_flags(&dir, "n2", second, first[0], &members));
+    wait_until("n2 serves", || run(&[&endpoint, "put", "k", "v"]).code == Some(0));
+    wait_until("n2 votes", || {
+        run(&[&endpoint, "member", "list"]).out.matches("voter").count() == 2
+    });
+    run(&[&endpoint, "status", "--wait"]).ok();
+    // The command must succeed even though it removes its only endpoint.
+    run(&[&format!("--endpoints=127.0.0.1:{}", first[0]), "member", "remove", "--keep=n2"]).ok();
+    assert_eq!(pod.wait(), Some(0));
+
+    assert_eq!(Running::start(initial_member()).wait(), Some(1));
+    let mut joining = initial_member();
+    joining.arg(format!("--join=127.0.0.1:{}", second[0]));
+    let _pod = Running::start(joining);
+    let endpoint = format!("--endpoints=127.0.0.1:{}", first[0]);
+    wait_until("n1 serves again", || run(&[&endpoint, "get", "k"]).out == "k\nv\n");
+}
+
 /// Regression test: the second member mistook the first, which was waiting for it, for a running
 /// cluster.
 #[test]

@@ -171,7 +171,9 @@ def check_scripts(lab: Lab, releases: Releases) -> None:
     environment = site.script.with_name("zkEnv.sh")
     environment.write_text(environment.read_text().replace(f". {site.shell_file}", ""))
     site.install(new)
-    check(f"sessionRequireClientSASLAuth in {site.shell_file}" in site.dry_run(), "`doctor` misses the lost setting")
+    lost = f"sessionRequireClientSASLAuth in {site.shell_file}"
+    expect_failure(lost, *by_script, code=UNHEALTHY, env={"TRIMARAN_DOCTOR": "true"})
+    expect_failure(lost, *by_script)
 
     site.shell_file.unlink()
     site.config.write_text(site.config.read_text() + "sessionRequireClientSASLAuth=true\n")

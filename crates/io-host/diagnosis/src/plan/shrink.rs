@@ -41,7 +41,8 @@ pub fn next_step<'a>(nodes: &'a [NodeHealth], keep: &[String]) -> ShrinkStep<'a>
     if blockers.is_empty() { ShrinkStep::Remove(next) } else { ShrinkStep::Blocked(blockers) }
 }
 
-fn is_kept(member: &Member, keep: &[String]) -> bool {
+/// Returns true if `keep` names this member.
+pub fn is_kept(member: &Member, keep: &[String]) -> bool {
     keep.iter().any(|name| has_name(member, name))
 }
 

@@ -95,6 +95,9 @@ pub fn resolve(settings: &Settings<'_>) -> Result<Resolved, String> {
     } else {
         BootstrapMode::Listed
     };
+    if is_new && permission == BootstrapMode::Listed && !settings.is_offline {
+        reject_bootstrap_after_removal(&config)?;
+    }
     let is_advertised = settings.of("initial-advertise-peer-urls").is_some();
     if !is_new && is_advertised && config.server_file.is_none() {
         discovery::keep_host_names(&mut config, &named, settings.of("discovery-srv").is_some());
@@ -138,6 +141,23 @@ fn apply_desired_members(
     }
     config.removed_dir = Some(config.data_dir.join(REMOVED_DIR));
     Ok(())
+}
+
+/// Fails if `--desired-members` has moved this node's data aside after a removal. The node now looks
+/// new, so the flags that created its cluster would create a second one.
+fn reject_bootstrap_after_removal(config: &ServerConfig) -> Result<(), String> {
+    let removed = config.data_dir.join(REMOVED_DIR);
+    // A removed ZooKeeper server waits to be added again, and never bootstraps.
+    if config.server_file.is_some() || !removed.exists() {
+        return Ok(());
+    }
+    Err(format!(
+        "{} was removed from its cluster, so it will not bootstrap a new one\n  \
+         try: --join HOST:PORT with the client address of a member; or, to create a new cluster, \
+         delete {}",
+        config.name,
+        removed.display()
+    ))
 }
 
 /// Returns the members listed in the `zoo.cfg` or in `--initial-cluster`. Parse errors are ignored,

@@ -8,7 +8,7 @@ use crate::failure::Failure;
 use crate::output::{note, write};
 use crate::print;
 use client::wire::MemberListRequest;
-use diagnosis::plan::shrink::{ShrinkStep, next_step};
+use diagnosis::plan::shrink::{ShrinkStep, is_kept, next_step};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
@@ -16,13 +16,16 @@ use tokio::time::sleep;
 /// no leader if the previous step removed it.
 const READY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Removes the other members one at a time. Succeeds only once a linearizable read of the member
-/// list shows none of them.
+/// Removes the other members one at a time. Succeeds only once an up-to-date member list shows none
+/// of them.
 pub(super) async fn remove_others(keep: &[String], context: &ClientContext) -> Result<(), Failure> {
     let mut deadline = Instant::now() + READY_TIMEOUT;
     loop {
         let listed = context.client.send(MemberListRequest { linearizable: true }).await?;
-        let health = health_of(listed.members, context).await;
+        let responder = listed.header.as_ref().map(|it| it.member_id);
+        let mut health = health_of(listed.members, context).await;
+        // Remove the responding member last, since it may be the only endpoint.
+        health.nodes.sort_by_key(|it| Some(it.member.id) != responder);
         match next_step(&health.nodes, keep) {
             ShrinkStep::Done => {
                 note!("no members are left to remove");
@@ -33,6 +36,10 @@ pub(super) async fn remove_others(keep: &[String], context: &ClientContext) -> R
                 note!("removing {}", node.name());
                 let after = remove(id, &node.argument(), context).await?;
                 write(print::changed(context.printer()?, id, "removed from", &after))?;
+                // Do not ask for the list again, since this may have been the last endpoint.
+                if after.members.iter().all(|it| is_kept(it, keep)) {
+                    return Ok(());
+                }
                 deadline = Instant::now() + READY_TIMEOUT;
             }
             ShrinkStep::Blocked(_) if Instant::now() < deadline => sleep(POLL_INTERVAL).await,

@@ -89,7 +89,7 @@ impl Launch<'_> {
             notices.reject("ZooKeeperServerMain", why, "remove the server.N lines");
         }
         if self.is_java() {
-            self.report_unused_login_switches(file, keys, &mut notices);
+            self.reject_unused_login_switches(file, keys, &mut notices);
         } else {
             self.reject_shell_files(file, &mut notices);
         }
@@ -147,12 +147,12 @@ impl Launch<'_> {
         }
     }
 
-    /// Warns if a shell file requires authentication, but the script did not pass that on to Java.
+    /// Rejects a shell file that requires authentication, if the script did not pass that on to Java.
     ///
     /// Release 0.2 read all of these files, while Debian's script ignores `java.env` and
-    /// `JAVA_OPTS`. An upgrade could therefore silently turn off authentication. This is only a
-    /// warning, because a text search cannot tell whether the shell would have run the line.
-    fn report_unused_login_switches(&self, file: &Path, keys: &Keys, notices: &mut Notices) {
+    /// `JAVA_OPTS`. An upgrade could therefore silently turn off authentication. A text search
+    /// cannot tell whether the shell would have run the line, so an explicit setting takes precedence.
+    fn reject_unused_login_switches(&self, file: &Path, keys: &Keys, notices: &mut Notices) {
         for path in self.shell_files(file).into_iter().filter(|it| it.is_file()) {
             let text = std::fs::read_to_string(&path).unwrap_or_default();
             for key in LOGIN_SWITCHES.into_iter().filter(|it| !keys.contains_key(*it)) {
@@ -160,9 +160,9 @@ impl Launch<'_> {
                 if text.lines().any(|it| !it.trim_start().starts_with('#') && it.contains(&option))
                 {
                     let why = "the startup script did not pass this property to Java, so clients \
-                         do not have to authenticate";
+                         would not have to authenticate";
                     let fix = "move the setting to zoo.cfg, or remove it from the file";
-                    notices.warn(format!("{key} in {}", path.display()), why, fix);
+                    notices.reject(format!("{key} in {}", path.display()), why, fix);
                 }
             }
         }

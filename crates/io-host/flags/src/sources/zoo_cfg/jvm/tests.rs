@@ -50,17 +50,16 @@ fn a_shell_file_is_rejected_without_a_java_command_line() {
     for name in SHELL_FILES {
         let rejection = started(&[], &[], &[name]).notices.check().unwrap_err();
         assert!(rejection.contains(name) && rejection.contains(USE_JAVA_WRAPPER), "{rejection}");
-        assert_eq!(started(&[MAIN_CLASS], &[], &[name]).notices.check(), Ok(()));
+        assert_eq!(started(&[LOGIN, MAIN_CLASS], &[], &[name]).notices.check(), Ok(()));
     }
 }
 
 /// Regression test: Debian's script does not read `java.env`, but release 0.2 did. Switching from
 /// the symlink to that script turned off authentication without any warning.
 #[test]
-fn a_login_switch_in_a_shell_file_that_the_script_ignored_produces_a_warning() {
-    let warnings = started(&[MAIN_CLASS], &[], &["java.env"]).notices.warnings;
-    assert!(warnings[0].setting.starts_with("sessionRequireClientSASLAuth in "));
-    assert!(started(&[LOGIN, MAIN_CLASS], &[], &["java.env"]).notices.warnings.is_empty());
+fn a_login_switch_in_a_shell_file_that_the_script_ignored_is_rejected() {
+    let rejection = started(&[MAIN_CLASS], &[], &["java.env"]).notices.check().unwrap_err();
+    assert!(rejection.contains("sessionRequireClientSASLAuth in "), "{rejection}");
 }
 
 #[test]

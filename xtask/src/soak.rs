@@ -38,8 +38,7 @@ Set TRIMARAN_SOAK_SEED to choose the random seed for the faults in `torture` and
 
 const SWARM_HELP: &str = "\
 Usage: cargo xtask swarm --minutes M | --seeds A..B [--jobs N] [--from SEED] [--results FILE]
-                         [--protocol raft|paxos|zab] [--theme shards|users|far|wan|consistency|repair|zookeeper|consul|apis|impatient|health|startup|space|clients]
-                         [--network tcp|lossy]
+                         [--protocol raft|paxos|zab] [--theme NAME] [--network tcp|lossy]
 
   Runs the simulator on many seeds and prints a summary. The summary shows the number of checked
   requests, faults by kind, the expected totals for the number of seeds, coverage marks, rates,
@@ -49,6 +48,7 @@ Usage: cargo xtask swarm --minutes M | --seeds A..B [--jobs N] [--from SEED] [--
   --seeds    Run this range of seeds. With 100000 or more seeds, also fail if a total is lower
              than expected
   --from     The first seed to run with --minutes [default: 1000000]
+  --theme    The workload and faults; `trimaran sim run --help` lists them [default: by seed]
   --jobs     The number of seeds to run in parallel [default: 2]
   --results  Append the commit, seeds, operations, faults, trace hash and result to this file
 ";

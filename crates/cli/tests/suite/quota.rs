@@ -78,7 +78,7 @@ fn full_zookeeper_and_consul_keyspaces_are_reported_and_accept_writes_after_the_
             health.unwrap().contains(r#""health":"true""#),
             "etcd clients should still be served"
         );
-        let event = format!("{keyspace} is rejecting writes in shard 0");
+        let event = format!("shard 0 of {keyspace} is rejecting writes");
         wait_until("the event is recorded", || at(endpoint, &["events"]).out.contains(&event));
         at(endpoint, &["--keyspace", keyspace, "ctl", "alarm", "disarm"]).ok();
 

@@ -161,12 +161,16 @@ impl ClusterHealth {
     pub fn summarize(&self, node: &NodeHealth) -> MemberSummary {
         let Member { id, client_urls, is_standby, is_learner, .. } = &node.member;
         let urls = Vec::from_iter(client_urls.iter().map(|url| url.trim_start_matches("http://")));
+        let cluster = self.cluster_status.as_ref();
+        // The member list is read first, so it can be older than the group's report. Prefer the
+        // report, since the fault tolerance is computed from it.
+        let default = cluster.and_then(|it| it.of(DEFAULT));
+        let is_standby = *is_standby && default.is_none_or(|held| !held.voters.contains(id));
         let role = match (is_learner, is_standby) {
             (true, _) => MemberRole::Learner,
             (false, true) => MemberRole::Standby,
             (false, false) => MemberRole::Voter,
         };
-        let cluster = self.cluster_status.as_ref();
         let status = node.status.as_ref();
         MemberSummary {
             address: urls.join(","),

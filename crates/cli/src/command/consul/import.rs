@@ -8,6 +8,7 @@ use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::output::{note, write};
 use base64::prelude::{BASE64_STANDARD, Engine};
+use diagnosis::size::counted;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::path::Path;
@@ -110,8 +111,8 @@ pub(in crate::command) async fn run(
     let new = differences.len() - replaced;
     let equal = all - differences.len();
     write(format!(
-        "Imported and verified {all} Consul keys: {new} new, {replaced} replaced, {equal} \
-         unchanged\n"
+        "Imported and verified {}: {new} new, {replaced} replaced, {equal} unchanged\n",
+        counted(all, "Consul key")
     ))
 }
 

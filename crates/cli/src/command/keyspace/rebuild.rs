@@ -192,18 +192,20 @@ pub(super) fn describe_loss(
     let delay = span(delay_ms);
     let mut lines = vec![
         format!(
-            "Revisions will increase by {}, and the history will be discarded. Watchers will \
-             have to read the current state again.",
+            "Revisions will increase by at least {}, and the history will be discarded. Watchers \
+             will have to read the current state again.",
             plan.margin
         ),
         "All leases and sessions in the keyspace will expire, which deletes their keys and \
          ephemeral znodes."
             .into(),
-        format!(
+    ];
+    if delay_ms > 0 {
+        lines.push(format!(
             "For {delay}, no locks will be granted and no keys can be attached to a lease. \
              `status` and `doctor` report this as a problem until the delay ends."
-        ),
-    ];
+        ));
+    }
     if !config::is_sharded(name) {
         lines.push(
             "Warning: tokens and ACLs that were revoked in this keyspace may become valid again."

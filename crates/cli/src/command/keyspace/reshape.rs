@@ -39,16 +39,25 @@ pub(super) async fn run(args: &KeyspaceSetArgs, context: &ClientContext) -> Resu
         let status = status_after_elections(name, context).await?;
         let old = status.keyspace(name).ok_or_else(|| unknown(name))?;
         if let Some(order) = order(args, &status, old)? {
+            let is_higher = |bytes| bytes == 0 || Some(bytes) > status.quota(old);
             let risk = risk(old, &order.shape);
             let version = context.client.send(UpgradeStatusRequest {}).await?.cluster_version;
             let mut lines = describe(&status, old, &order.shape, risk, version);
             if status.keys(old) > 1 {
                 lines.extend(single_partition_warning(&order.shape, context).await);
             }
+            let lowers_quota = quota.is_some_and(|it| !is_higher(it));
+            if args.replicas.is_some() || lowers_quota {
+                lines.push(
+                    "--replicas and a lower --quota are applied after the switch, so run this \
+                     command again if it is interrupted."
+                        .into(),
+                );
+            }
             if !confirm_plan(&lines, risk, consent)? {
                 return check_space(&order, &status, context).await;
             }
-            if let Some(higher) = quota.take_if(|it| *it == 0 || Some(*it) > status.quota(old)) {
+            if let Some(higher) = quota.take_if(|it| is_higher(*it)) {
                 set_quota(name, higher, context).await?;
             }
             execute(order, &status, context).await?;

@@ -5,7 +5,7 @@ use super::fields;
 use crate::print::format::{Format, Lines};
 use crate::print::object::Object;
 use crate::print::table::Table;
-use diagnosis::size::size;
+use diagnosis::size::{counted, size};
 use offline::backup::{Backup, BackupPart};
 
 /// The note shown for a partial backup.
@@ -13,13 +13,13 @@ const PARTIAL: &str = "partial: writes after this revision may be missing";
 
 /// Summarizes the restored data.
 pub(crate) fn restored(parts: &[BackupPart]) -> String {
-    let keys: u64 = parts.iter().map(|part| part.keys).sum();
+    let keys = counted(parts.iter().map(|part| part.keys).sum::<u64>(), "key");
     match parts {
-        [one] if one.keyspace == "default" => format!("revision {} with {keys} keys", one.revision),
+        [one] if one.keyspace == "default" => format!("revision {} with {keys}", one.revision),
         _ => {
             let mut keyspaces: Vec<&str> = parts.iter().map(|it| &it.keyspace[..]).collect();
             keyspaces.dedup();
-            format!("{} with {keys} keys in {} shards", keyspaces.join(", "), parts.len())
+            format!("{} with {keys} in {}", keyspaces.join(", "), counted(parts.len(), "shard"))
         }
     }
 }

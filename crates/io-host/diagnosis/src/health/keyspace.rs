@@ -2,7 +2,7 @@
 
 use super::node::{NodeHealth, leader};
 use super::tolerance::Tolerance;
-use crate::cluster_status::{ClusterStatus, DEFAULT, METADATA};
+use crate::cluster_status::{ClusterStatus, DEFAULT, METADATA, STAGING};
 use crate::size::span;
 use base::{NodeId, mutant};
 use placement::tolerance::Group;
@@ -311,8 +311,15 @@ impl KeyspaceHealth {
         .flatten()
     }
 
+    /// If these are the new shards of a rebuild, returns the name of the keyspace being rebuilt.
+    pub(crate) fn rebuilt_keyspace(&self) -> Option<&str> {
+        self.name.strip_suffix(STAGING)
+    }
+
     pub(super) fn state(&self) -> HealthState {
         match self {
+            // Clients do not use these shards yet, so their problems only degrade the cluster.
+            _ if self.rebuilt_keyspace().is_some() => HealthState::Healthy,
             Self { lost: 1.., .. } => HealthState::NoQuorum,
             _ if self.leaderless() > 0 => HealthState::NoLeader,
             Self { read_only: 1.., .. } | Self { paused: 1.., .. } => HealthState::ReadOnly,

@@ -20,7 +20,7 @@ use placement::tolerance::{Group, VoterSet};
 use proto::cause::condition::MemberCondition;
 pub use proto::cause::condition::StatusError;
 use proto::trimaranpb::Held;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The suggested fix when members of two different clusters are mixed together.
 pub const SPLIT_HINT: &str = "save a snapshot of each cluster, stop the members of the cluster you want to discard \
@@ -150,12 +150,7 @@ impl ClusterHealth {
             problems.push(format!("{}: a replica is out of disk space", metadata.name));
         }
         let metadata = is_leaderless.then_some(metadata);
-        problems.extend(
-            lost_zones(&nodes).map(|zone| format!("all members in zone {zone} are unreachable")),
-        );
-        problems.extend(nodes.iter().filter_map(NodeHealth::trouble));
-        problems.extend(lagging_members(&nodes, cluster_status.as_ref()));
-        problems.extend(errors(&nodes));
+        problems.extend(member_problems(&nodes, cluster_status.as_ref()));
         let is_stale = cluster_status.as_ref().is_none_or(|it| it.is_stale);
         if cluster_status.is_none() {
             problems.push("the status of the other keyspaces is unknown".into());
@@ -178,11 +173,12 @@ impl ClusterHealth {
         };
         let state = keyspaces.iter().map(KeyspaceHealth::state).fold(least, HealthState::max);
         let move_hint = nodes.iter().find_map(|it| it.awaited_move()?.hint);
+        let drained = cluster_status.as_ref().map_or(&[][..], |it| &it.drained);
         let hint = match (locked, move_hint, &cut_off) {
             (_, Some(hint), _) => Some(hint.to_owned()),
             (_, _, Some(cut_off)) => Some(cut_off.hint()),
             (Some(locked), ..) if state == HealthState::Degraded => Some(locked.hint),
-            _ => hint(state, &nodes, cluster_status.as_ref().map_or(&[], |it| &it.drained)),
+            _ => rebuild_hint(state, &keyspaces).or_else(|| hint(state, &nodes, drained)),
         };
         Self {
             state,
@@ -265,7 +261,7 @@ impl ClusterHealth {
             };
             !status.is_fully_joined(id) || node.votes() && groups().any(cannot_vote)
         };
-        let mut removed = std::collections::BTreeSet::from_iter(groups().flat_map(|it| &it.voters));
+        let mut removed = BTreeSet::from_iter(groups().flat_map(|it| &it.voters));
         removed.retain(|id| self.nodes.iter().all(|node| node.member.id != **id));
         let names = self.nodes.iter().filter(awaits).map(NodeHealth::name);
         names.chain(removed.iter().map(|id| format!("{id:x}"))).collect()
@@ -288,6 +284,25 @@ impl ClusterHealth {
     pub fn leader(&self) -> Option<u64> {
         leader(&self.nodes)
     }
+}
+
+/// Describes the problems of zones and individual members.
+fn member_problems(nodes: &[NodeHealth], cluster_status: Option<&ClusterStatus>) -> Vec<String> {
+    let zones = lost_zones(nodes).map(|zone| format!("all members in zone {zone} are unreachable"));
+    let mut problems: Vec<String> = zones.collect();
+    problems.extend(nodes.iter().filter_map(NodeHealth::trouble));
+    problems.extend(lagging_members(nodes, cluster_status));
+    problems.extend(errors(nodes));
+    problems
+}
+
+/// Returns a hint if the cluster serves all keys, but the new shards of a rebuild have no quorum.
+/// The missing members cannot be removed until the rebuild has been cancelled.
+fn rebuild_hint(state: HealthState, keyspaces: &[KeyspaceHealth]) -> Option<String> {
+    let stuck =
+        keyspaces.iter().filter(|it| state == HealthState::Degraded && it.lost > it.stalled);
+    let name = stuck.filter_map(KeyspaceHealth::rebuilt_keyspace).next()?;
+    Some(format!("start the missing members, or run: trimaran keyspace cancel {name}"))
 }
 
 /// Returns the first fix that the operator should try. The hint never risks data loss, since only
@@ -331,9 +346,9 @@ fn hint(state: HealthState, nodes: &[NodeHealth], drained: &[u64]) -> Option<Str
             )
         }
         (HealthState::Degraded, [one, ..]) => format!(
-            "start {}; if it is permanently lost, run: trimaran member remove {:x}",
+            "start {}; if it is permanently lost, run: trimaran member remove {}",
             one.name(),
-            one.member.id
+            one.argument()
         ),
         _ => "trimaran doctor".into(),
     })
@@ -374,22 +389,26 @@ fn lost_zones(nodes: &[NodeHealth]) -> impl Iterator<Item = &str> {
 
 /// Returns the errors reported by members. Identical errors are merged, as in `n1, n2: …`.
 fn errors(nodes: &[NodeHealth]) -> Vec<String> {
+    let mut alarms = BTreeSet::new();
     let mut all: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for node in nodes {
         for error in node.error_texts() {
             // Strip the suggested fix from an address change error, since it is shown as the hint.
             let read = StatusError::read(error);
             let is_move = read.condition == MemberCondition::AwaitsMove;
-            let mut named = if is_move { read.problem } else { error }.to_owned();
+            let text = if is_move { read.problem } else { error };
             if let MemberCondition::Alarm { member, kind } = read.condition
                 && let Some(raiser) = nodes.iter().find(|it| it.member.id == member)
             {
-                named = format!("{} alarm:{kind}", raiser.name());
+                // Every member reports the same alarms, so only the one that raised it is named.
+                alarms.insert(format!("{} has raised a {kind} alarm", raiser.name()));
+            } else {
+                all.entry(text.to_owned()).or_default().push(node.name());
             }
-            all.entry(named).or_default().push(node.name());
         }
     }
-    all.into_iter().map(|(error, names)| format!("{}: {error}", names.join(", "))).collect()
+    let errors = all.into_iter().map(|(error, names)| format!("{}: {error}", names.join(", ")));
+    alarms.into_iter().chain(errors).collect()
 }
 
 #[cfg(test)]
@@ -952,12 +971,39 @@ mod tests {
         let mut nodes = nodes(3, 3);
         for node in &mut nodes[..2] {
             let status = node.status.as_mut().expect("the member responded");
-            status.errors = vec!["memberID:3 alarm:NOSPACE".into()];
+            status.errors = vec!["memberID:3 alarm:NOSPACE".into(), "oops".into()];
         }
         let (state, _, problems) = judged(nodes, Some(cluster_status(&[1])));
-        assert_eq!(
-            (state, problems),
-            (HealthState::Degraded, vec!["n1, n2: n3 alarm:NOSPACE".into()])
-        );
+        assert_eq!(state, HealthState::Degraded);
+        assert_eq!(problems, ["n3 has raised a NOSPACE alarm", "n1, n2: oops"]);
+    }
+
+    /// Regression test: `status` reported an outage, although every key was writable.
+    #[test]
+    fn new_shards_without_a_quorum_only_degrade_the_cluster() {
+        let health_with = |name: &str| {
+            let mut status = planned(&[3]);
+            status.keyspaces[0].name = name.into();
+            let status = status.with_remaining_reports(&[1, 2, 3], &[1, 2]);
+            ClusterHealth::new(nodes(3, 2), "raft", Some(status))
+        };
+        assert_eq!(health_with("orders").state, HealthState::NoQuorum);
+        let health = health_with("orders+new");
+        assert_eq!(health.state, HealthState::Degraded);
+        assert!(health.hint.unwrap().ends_with("trimaran keyspace cancel orders"));
+    }
+
+    /// Regression test: `status` listed a standby among three members, yet tolerated a failure.
+    #[test]
+    fn a_standby_that_has_just_become_a_voter_is_shown_as_one() {
+        let role = |voters: &[u64]| {
+            let mut nodes = nodes(3, 3);
+            nodes[2].member.is_standby = true;
+            let mut status = ClusterStatus::new(Vec::new(), Vec::new(), Vec::new());
+            status.add(vec![led(DEFAULT, voters, voters)], Some(1));
+            let health = ClusterHealth::new(nodes, "raft", Some(status));
+            health.summarize(&health.nodes[2]).role.word()
+        };
+        assert_eq!([role(&[1, 2]), role(&[1, 2, 3])], ["standby", "voter"]);
     }
 }

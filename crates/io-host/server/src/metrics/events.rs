@@ -160,12 +160,9 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
         Note::CopyRejected { group, shortfall, .. } => {
             ("no-room", format!("a copy of {group} needs {}", shortfall.describe(shortfall.node)))
         }
-        Note::Alarm { group, keyspace, kind, out_of_memory } => (
+        Note::Alarm { group, kind, out_of_memory, .. } => (
             "alarm",
-            format!(
-                "keyspace {keyspace} is rejecting writes in {group}: {}",
-                describe_alarm(*kind, *out_of_memory)
-            ),
+            format!("{group} is rejecting writes: {}", describe_alarm(*kind, *out_of_memory)),
         ),
         Note::AlarmEnded { group } => ("alarm-ended", format!("{group} is accepting writes again")),
         Note::ReplicaDiscarded { group } => (

@@ -102,7 +102,7 @@ statuses! {
     /// The command needs more space than is available.
     NO_SPACE = ResourceExhausted, "mvcc: database space exceeded";
     /// The command was already applied, and its response is no longer cached. Not in etcd.
-    SEQUENCE_OLD = FailedPrecondition, "sequence number is old";
+    SEQUENCE_OLD = FailedPrecondition as Failed, "sequence number is old";
     /// An earlier sequence number is missing, or the client was evicted. Not in etcd.
     SEQUENCE_GAP = FailedPrecondition as SequenceGap, "sequence number has a gap";
     /// The sequence number in the request metadata is malformed. Not in etcd.
@@ -509,7 +509,9 @@ mod tests {
 
     #[test]
     fn unknown_outcomes_map_to_causes_with_unknown_effect() {
-        for why in RequestError::all().filter(|why| matches!(why, RequestError::Unknown(_))) {
+        let unknown = RequestError::all().filter(|why| matches!(why, RequestError::Unknown(_)));
+        // An old sequence number means that the write was applied, so it must not look rejected.
+        for why in unknown.chain([BadRequest::SequenceOld.into()]) {
             assert_eq!(Status::from(why).cause.effect(), proto::cause::CallEffect::Unknown);
         }
     }

@@ -35,6 +35,7 @@ const fn texts(by_code: Cause) -> &'static [(&'static str, Cause)] {
             ("etcdserver: authentication is not enabled", Cause::AuthDisabled),
             ("etcdserver: root user does not have root role", Cause::RootRoleMissing),
             ("etcdserver: role name already exists", Cause::RoleExists),
+            ("etcdserver: sequence number is old", Cause::Failed),
             ("etcdserver: sequence number has a gap", Cause::SequenceGap),
             ("etcdserver: requested lease not found", Cause::LeaseNotFound),
             ("etcdserver: requested keyspace not found", Cause::KeyspaceNotFound),

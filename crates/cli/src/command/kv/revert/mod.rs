@@ -353,8 +353,8 @@ async fn source_shards(
         }
         _ => Err(Failure::error(format!(
             "{name} and {0} are sharded differently\n  \
-             try: run `trimaran keyspace set {name}` with the same --shards and --partition as \
-             {0}",
+             try: restore {name} again, and immediately run `trimaran keyspace set {name}` with \
+             the same --shards and --partition as {0}, before any of its leases expire",
             listed.current
         ))),
     }

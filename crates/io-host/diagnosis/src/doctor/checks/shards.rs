@@ -78,7 +78,19 @@ pub(super) fn leaders(cluster: &ClusterFacts) -> Found {
         });
         lost.into_iter().chain(stalled).chain(leaderless).chain(unknown)
     };
-    Some(cluster.health.keyspaces.iter().chain(metadata).flat_map(of).collect())
+    let served = cluster.health.keyspaces.iter().filter(|it| it.rebuilt_keyspace().is_none());
+    let stuck = cluster.health.keyspaces.iter().filter_map(stuck_rebuild);
+    Some(served.chain(metadata).flat_map(of).chain(stuck).collect())
+}
+
+/// Reports the new shards of a rebuild if they have no quorum. Clients do not use them yet.
+fn stuck_rebuild(shards: &KeyspaceHealth) -> Option<Finding> {
+    let name = shards.rebuilt_keyspace().filter(|_| shards.lost > shards.stalled)?;
+    Some(Severity::Warning.finding(
+        shards.with_awaited(format!("no quorum is reachable for some of the new shards of {name}")),
+        "the keyspace cannot switch to its new shards",
+        format!("start the missing members, or run: trimaran keyspace cancel {name}"),
+    ))
 }
 
 /// Reports shard moves that are not making progress.

@@ -18,6 +18,10 @@ concurrency:
   group: ${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
+env:
+  # The minimum supported version, from `rust-version` in Cargo.toml.
+  RUSTUP_TOOLCHAIN: "1.100"
+
 defaults:
   run:
     shell: bash

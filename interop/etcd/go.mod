@@ -1,7 +1,7 @@
 // The real etcd binaries, which the tests compare against and migrate data to and from.
 module etcd
 
-go 1.26.0
+go 1.27
 
 tool (
 	go.etcd.io/etcd/etcdctl/v3

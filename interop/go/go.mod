@@ -1,6 +1,6 @@
 module interop
 
-go 1.18
+go 1.27
 
 require (
 	go.etcd.io/etcd/api/v3 v3.5.0

@@ -4,8 +4,6 @@ QEMU is invoked explicitly, so the host needs no binfmt_misc handler. It runs on
 memory ordering, so this does not replace a test on Arm hardware.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

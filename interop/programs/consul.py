@@ -3,8 +3,6 @@
 The tests kill the leader, partition and pause hosts, and compare the responses to random requests with a real Consul.
 """
 
-from __future__ import annotations
-
 import argparse
 from pathlib import Path
 

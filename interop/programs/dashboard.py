@@ -8,8 +8,6 @@ The dashboard files are embedded in the binary at build time. Set `DASHBOARD_FIL
 serve them from that directory instead, so that changes can be tested without rebuilding.
 """
 
-from __future__ import annotations
-
 import argparse
 import importlib
 import sys
@@ -18,7 +16,7 @@ from pathlib import Path
 import harness
 from harness import Lab, run
 
-PLAYWRIGHT = "playwright>=1.49,<2"
+PLAYWRIGHT = "playwright>=1.66,<2"
 PARTS = ["keys", "locks", "consul", "znodes", "faults", "safety"]
 
 

@@ -3,8 +3,6 @@
 With `--measure`, it instead prints the cost of a JSON call and of an import.
 """
 
-from __future__ import annotations
-
 import http.client
 import itertools
 import json

@@ -4,8 +4,6 @@ The command output is compared by `crates/cli/tests/suite/compare`. This module 
 command, flag and output format.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -4,8 +4,6 @@ The programs have the same input and output in every language, so most tests run
 keys. This also shows that their locks exclude each other. `--only TEST` runs a single test.
 """
 
-from __future__ import annotations
-
 import argparse
 import base64
 import collections

@@ -3,8 +3,6 @@
 A test is a function that takes a `Lab`. Its script should end with `harness.main("NAME", function)`.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import http.client

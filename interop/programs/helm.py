@@ -3,8 +3,6 @@
 Everything runs in the namespaces created by `tests/machines.sh`, and needs root but no image registry.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

@@ -3,8 +3,6 @@
 There is no container runtime. Instead, this script acts as the kubelet and runs the commands in kubeadm's manifests.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -3,8 +3,6 @@
 Everything runs in the namespaces created by `tests/machines.sh`, and needs no image registry.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -3,8 +3,6 @@
 A client inserts rows continuously. Replication is synchronous, so every committed row must survive.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import itertools

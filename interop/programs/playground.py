@@ -6,8 +6,6 @@
     playground.py TRIMARAN --measure            measure the download size and the response to an action
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from pathlib import Path
@@ -15,7 +13,7 @@ from pathlib import Path
 import harness
 from harness import ROOT, Lab, fetch, free_port, run, wait_for
 
-PACKAGES = {"playwright": "playwright>=1.49,<2", "PIL": "pillow>=10,<13"}
+PACKAGES = {"playwright": "playwright>=1.66,<2", "PIL": "pillow>=13,<14"}
 PARTS = ["lessons", "controls", "links", "recorded", "hashes"]
 STATIC = ROOT / "target/book/playground"
 

@@ -4,8 +4,6 @@ This covers both our dashboard and rules and those of etcd. The latter are clone
 `MIXIN_REPOSITORY` if it is set. The members' disks are small file systems in a mount namespace.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import http.client

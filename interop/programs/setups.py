@@ -4,8 +4,6 @@ Each start is preceded by a dry run, which must give the same result. The change
 `docs/reference/zookeeper-compatibility.md` and `docs/reference/consul-compatibility.md`.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

@@ -3,8 +3,6 @@
 The test runs in namespaces that have the addresses and paths from `docs/deploy/systemd.md`. It does not run systemd.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -4,8 +4,6 @@ Also tests the replacement for everything that this release removes. Membership 
 are tested by `tests/upgrade.sh`.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """A client that writes continuously through the JSON gateway, and verifies that no acknowledged write is lost."""
 
-from __future__ import annotations
-
 import http.client
 import itertools
 import json

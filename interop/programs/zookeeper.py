@@ -3,8 +3,6 @@
 Also compares the responses to random requests with a real ZooKeeper.
 """
 
-from __future__ import annotations
-
 import argparse
 from pathlib import Path
 

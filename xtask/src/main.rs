@@ -16,7 +16,7 @@ Development tasks for this repository.
 Usage: cargo xtask <COMMAND>
 
 Before committing:
-  verify [STEP]...       Run the read-only checks: format, tidy, deny, clippy, rustdoc, msrv and tests
+  verify [STEP]...       Run the read-only checks: format, tidy, deny, clippy, rustdoc, macos and tests
   fix                    Apply formatting and lint fixes, and regenerate transcripts and reference pages
   tidy                   Check the repository rules for imports, layout, invariants and links
   protos                 Generate Rust code from the .proto files

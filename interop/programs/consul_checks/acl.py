@@ -1,7 +1,5 @@
 """Tests managing policies, roles and tokens with the `consul` command, and using those tokens on an agent."""
 
-from __future__ import annotations
-
 import re
 
 from harness import check, step, wait_for

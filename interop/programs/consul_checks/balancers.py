@@ -4,8 +4,6 @@ Neither load balancer runs its own health checks or retries requests, so only ou
 out of rotation.
 """
 
-from __future__ import annotations
-
 from harness import check, fetch, free_port, step, wait_for
 
 from .instances import Instance

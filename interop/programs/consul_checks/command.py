@@ -1,7 +1,5 @@
 """Tests the `consul` command. Locks and watches keep running in the background while the leader is killed."""
 
-from __future__ import annotations
-
 import base64
 import json
 

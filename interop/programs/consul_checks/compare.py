@@ -4,8 +4,6 @@ Known differences in responses are listed in `ACCEPTED_STATUSES` and `incomparab
 stored state are listed at the top of `generate.py`.
 """
 
-from __future__ import annotations
-
 import bisect
 import collections
 import contextlib

@@ -1,7 +1,5 @@
 """Tests that Prometheus discovers its targets in the catalog and tracks changes while the leader is killed."""
 
-from __future__ import annotations
-
 import json
 import re
 

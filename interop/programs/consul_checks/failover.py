@@ -6,8 +6,6 @@ Patroni only listens on loopback. Second, a synchronous primary stops committing
 replication is asynchronous.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import pwd

@@ -14,8 +14,6 @@ No timers expire during a sequence. The requests avoid the following known diffe
 - Consul adds `serfHealth` to a session's `Checks` unless the list is empty. We treat the list like `NodeChecks`.
 """
 
-from __future__ import annotations
-
 import base64
 import random
 from dataclasses import dataclass

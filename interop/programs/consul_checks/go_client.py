@@ -1,7 +1,5 @@
 """Runs the Consul Go client test in `go`, and kills the leader while the client holds locks and watches."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from harness import check, run, step, wait_for

@@ -1,7 +1,5 @@
 """Tests two hosts that define the same service, one in JSON and one in HCL, as they fail, recover and leave."""
 
-from __future__ import annotations
-
 import json
 import signal
 from collections.abc import Callable

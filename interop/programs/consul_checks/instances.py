@@ -1,7 +1,5 @@
 """Runs a small web server and registers it as a service instance."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

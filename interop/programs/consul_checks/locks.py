@@ -4,8 +4,6 @@ Each host runs the same job against a real Consul at the same time, so that a si
 releases the lock.
 """
 
-from __future__ import annotations
-
 import signal
 import time
 

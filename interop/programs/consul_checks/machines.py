@@ -4,8 +4,6 @@ The hosts are the machines created by `tests/machines.sh`. Two members listen on
 and the third runs on the machine `WITH_MEMBER`.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

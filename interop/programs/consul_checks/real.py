@@ -1,7 +1,5 @@
 """Starts a real Consul server and client agents to compare against."""
 
-from __future__ import annotations
-
 import json
 
 from harness import Command, Lab, free_port, wait_for

@@ -1,7 +1,5 @@
 """Starts a Trimaran cluster with Consul listeners, and agents for the hosts."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import urllib.error

@@ -1,7 +1,5 @@
 """Tests OpenTofu's Consul backend, which stores its state and lock in keys, while the leader is killed."""
 
-from __future__ import annotations
-
 import json
 import random
 import subprocess

@@ -1,7 +1,5 @@
 """Installs and runs Consul and its client applications. HAProxy comes from Debian, and the rest from conda-forge."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Chromium helpers. A tab fails the test on any script error, CSP violation, or request to another host."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

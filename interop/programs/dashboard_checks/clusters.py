@@ -1,7 +1,5 @@
 """Starts the clusters that the dashboard is tested against: a dev cluster or a single node."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

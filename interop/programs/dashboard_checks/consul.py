@@ -1,7 +1,5 @@
 """Checks the Consul view: services, hosts and keys."""
 
-from __future__ import annotations
-
 import json
 import re
 import urllib.parse

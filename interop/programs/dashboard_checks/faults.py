@@ -1,7 +1,5 @@
 """Checks the overview, cluster and failover views while injecting faults through a dev cluster's buttons."""
 
-from __future__ import annotations
-
 import re
 
 from harness import Lab, check, step

@@ -1,7 +1,5 @@
 """Checks the keys view: browsing, editing, history, deletion, unusual values, and the displayed commands."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """Checks the locks and leases view."""
 
-from __future__ import annotations
-
 import re
 from concurrent.futures import ThreadPoolExecutor
 

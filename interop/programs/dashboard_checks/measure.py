@@ -1,7 +1,5 @@
 """Measures the dashboard's size, its time to first render under full load, and the server cost of open pages."""
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import gzip

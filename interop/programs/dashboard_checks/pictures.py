@@ -1,7 +1,5 @@
 """Takes screenshots of every view, including the one for the monitoring guide."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

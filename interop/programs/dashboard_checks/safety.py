@@ -1,7 +1,5 @@
 """Checks login, permissions, read-only mode, and protection against cross-site attacks."""
 
-from __future__ import annotations
-
 import http.server
 import json
 import threading

@@ -1,7 +1,5 @@
 """Checks the ZooKeeper view."""
 
-from __future__ import annotations
-
 import importlib
 import re
 

@@ -1,7 +1,5 @@
 """Confines a Kubernetes node, which expects to own its machine, to the namespaces of `tests/machines.sh`."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -4,8 +4,6 @@ The control plane, kube-proxy and CoreDNS run as plain processes, since their im
 containerd and runc. The test process shares the node's network, so it can reach pods and Services by address or name.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Operates and observes one Helm release of the chart."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -1,7 +1,5 @@
 """The scenarios that test the chart."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import secrets

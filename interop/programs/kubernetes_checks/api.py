@@ -1,7 +1,5 @@
 """A small kube-apiserver client, with writers and watchers that recover from failures like real clients do."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import http.client

@@ -1,7 +1,5 @@
 """Tests a cluster that kubeadm sets up on Trimaran, and a cluster that migrates from etcd and back."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import shutil

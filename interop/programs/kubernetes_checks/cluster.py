@@ -1,7 +1,5 @@
 """A kubeadm control plane, with store members on n1 to n3, and the API server and controllers on n1."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests a single cluster whose keyspaces replace several etcd clusters in `--etcd-servers-overrides`."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import shutil

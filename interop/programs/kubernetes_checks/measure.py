@@ -5,8 +5,6 @@ the API server only knows the member on n1 and would have to wait for it to rest
 caused by a leadership transfer. CPU time is the total for all three members during the workload, including restarts.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import time

@@ -1,7 +1,5 @@
 """A machine from `tests/machines.sh`, with a minimal kubelet replacement that runs the commands of static Pods."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Follows the Docker Compose section of `docs/start/install.md` on a real Docker daemon, while a client keeps writing."""
 
-from __future__ import annotations
-
 import json
 import urllib.request
 from pathlib import Path

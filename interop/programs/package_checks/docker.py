@@ -1,7 +1,5 @@
 """Runs a private Docker daemon, with its own storage and cgroup, inside the namespaces of `tests/machines.sh`."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -1,7 +1,5 @@
 """Installs the archive and the deb on a temporary overlay of this machine's file system."""
 
-from __future__ import annotations
-
 import json
 import os
 import pwd

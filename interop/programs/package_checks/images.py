@@ -1,7 +1,5 @@
 """Builds container images for tests from the root `Dockerfile`, without access to an image registry."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

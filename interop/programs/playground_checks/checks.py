@@ -1,7 +1,5 @@
 """The checks of the playground. Each takes the URLs of both builds."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import re

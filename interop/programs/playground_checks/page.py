@@ -1,7 +1,5 @@
 """Operates the playground page as a learner would."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any

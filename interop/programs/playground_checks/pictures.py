@@ -1,7 +1,5 @@
 """Takes screenshots of the playground, and records the README's animation."""
 
-from __future__ import annotations
-
 import io
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The datacenters from Consul's demo Compose file and Nomad's Terraform example."""
 
-from __future__ import annotations
-
 import json
 import signal
 

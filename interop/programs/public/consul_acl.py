@@ -1,7 +1,5 @@
 """Follows the Consul tutorial for securing a running datacenter with ACLs, using the real `consul` command."""
 
-from __future__ import annotations
-
 import json
 import sys
 

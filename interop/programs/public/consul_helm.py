@@ -1,7 +1,5 @@
 """The servers and one client from the Consul Helm chart, with `global.tls.enabled`."""
 
-from __future__ import annotations
-
 import json
 import shlex
 

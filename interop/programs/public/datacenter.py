@@ -1,7 +1,5 @@
 """Helpers shared by the Consul setups: requests, membership checks and the rolling restart."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from typing import Any

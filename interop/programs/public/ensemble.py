@@ -1,7 +1,5 @@
 """Helpers shared by the ZooKeeper setups: configuration files, a client and the rolling restart."""
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 import sys

@@ -1,7 +1,5 @@
 """Hosts with their own network, hostname and root directory, so that a setup can use its original paths and ports."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

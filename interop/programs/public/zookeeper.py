@@ -1,7 +1,5 @@
 """The ensembles from the Pulsar chart, the ClickHouse guide, and the Confluent and Bitnami images."""
 
-from __future__ import annotations
-
 import socket
 import struct
 

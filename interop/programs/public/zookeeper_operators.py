@@ -1,7 +1,5 @@
 """The ensembles from the Strimzi and Pravega operators, which change membership with `reconfig`."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Runs two agents with tokens, services and DNS. One of them stays on the old release."""
 
-from __future__ import annotations
-
 import json
 
 from consul_checks import machines

@@ -1,7 +1,5 @@
 """A common interface for etcdctl, kazoo and py-consul: numbered keys in a folder, a watch on them, and locks."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import importlib

@@ -1,7 +1,5 @@
 """Code shared by the clusters: processes that can run any release, and operator commands."""
 
-from __future__ import annotations
-
 import abc
 import json
 import re

@@ -1,7 +1,5 @@
 """One cluster configured with `zoo.cfg`, and one started through the `consul` symlink. Both have ACLs but no users."""
 
-from __future__ import annotations
-
 import importlib
 import json
 

@@ -1,7 +1,5 @@
 """Checks the histories reported by the clients and replicas. `test` verifies that each checker rejects bad input."""
 
-from __future__ import annotations
-
 import hashlib
 import itertools
 import math

@@ -1,7 +1,5 @@
 """A cluster configured with native flags: three APIs and protocols, shards, encryption, TLS, users, agents, proxies."""
 
-from __future__ import annotations
-
 import json
 
 from harness import Failure, check, free_port, wait_for

@@ -4,8 +4,6 @@
 identical states produce identical chunks. See `docs/internals/formats.md` for the format.
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import struct

@@ -1,7 +1,5 @@
 """The upgrade stages, which are the same for every cluster, and the checks that run after each stage."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import shutil

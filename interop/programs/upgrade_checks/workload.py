@@ -3,8 +3,6 @@
 One of them also holds a second lock throughout the test.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import threading

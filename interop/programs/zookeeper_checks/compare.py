@@ -1,7 +1,5 @@
 """Sends the same random requests to two servers, and reports any differences in their responses and events."""
 
-from __future__ import annotations
-
 import collections
 import itertools
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Runs the Curator recipes in `Recipes.java`, and kills the leader while a lock is held."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from harness import step

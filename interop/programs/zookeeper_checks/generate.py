@@ -1,7 +1,5 @@
 """Generates random requests over a small tree, so that they often hit existing znodes, versions and watches."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

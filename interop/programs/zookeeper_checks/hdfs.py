@@ -1,7 +1,5 @@
 """Runs two HDFS NameNodes with automatic failover, while the active NameNode and our leader are killed."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

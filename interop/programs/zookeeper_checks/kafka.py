@@ -1,7 +1,5 @@
 """Runs three Kafka brokers while their controller and our leader are killed. Every record must be consumed."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests the kazoo Python client: operations, watches, recipes, pipelining, and a session that survives a failover."""
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 import logging

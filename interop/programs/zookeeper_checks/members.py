@@ -1,7 +1,5 @@
 """Grows and shrinks an ensemble with rolling restarts and `reconfig`, while kazoo holds a session and writes."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Migrates Kafka from a real three-server ZooKeeper ensemble to Trimaran and back, following docs/migrate/zookeeper.md."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Starts a Trimaran cluster with ZooKeeper listeners, and a real ZooKeeper to compare against."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import hashlib

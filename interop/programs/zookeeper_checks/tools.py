@@ -1,7 +1,5 @@
 """Installs Java applications from Maven, and builds the commands to run them."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 
@@ -17,17 +15,15 @@ ZOOKEEPER = [
 ARTIFACTS = {
     "zookeeper": ZOOKEEPER,
     "kafka": [
-        "org.apache.kafka:kafka_2.13:3.9.1",
-        "org.apache.kafka:kafka-tools:3.9.1",
+        "org.apache.kafka:kafka_2.13:3.9.2",
+        "org.apache.kafka:kafka-tools:3.9.2",
         "org.slf4j:slf4j-reload4j:1.7.36",
     ],
     "curator": ["org.apache.curator:curator-recipes:5.9.0", "org.apache.curator:curator-x-discovery:5.9.0"],
     "hdfs": [
-        # Pin this version, since Maven would otherwise pick one that is missing classes needed by Hadoop.
-        "com.fasterxml.jackson.core:jackson-core:2.12.7",
-        "org.apache.hadoop:hadoop-common:3.4.1",
-        "org.apache.hadoop:hadoop-hdfs:3.4.1",
-        "org.apache.hadoop:hadoop-hdfs-client:3.4.1",
+        "org.apache.hadoop:hadoop-common:3.5.0",
+        "org.apache.hadoop:hadoop-hdfs:3.5.0",
+        "org.apache.hadoop:hadoop-hdfs-client:3.5.0",
     ],
 }
 SMALL_JVM = ["-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]

@@ -4,8 +4,6 @@ A request is a tuple of the operation name and its fields. A response is a dicti
 servers: timestamps are omitted, zxids are replaced by their rank, and session IDs by a serial number.
 """
 
-from __future__ import annotations
-
 import bisect
 import io
 import socket

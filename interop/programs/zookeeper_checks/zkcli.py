@@ -1,7 +1,5 @@
 """Runs the ZooKeeper command-line client, passing commands on standard input."""
 
-from __future__ import annotations
-
 import subprocess
 
 from harness import Lab, check, step

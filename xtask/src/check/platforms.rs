@@ -1,14 +1,11 @@
-//! Checks the README's claims about where the project builds: the minimum Rust version, macOS, and
-//! the tools that must be installed.
+//! Checks the README's claims about where the project builds: on macOS, and with only the listed
+//! tools installed.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::{env, fs};
 use xtask::{Result, shell};
 
-/// The minimum supported Rust version, from `rust-version` in `Cargo.toml`.
-const MSRV: &str = env!("CARGO_PKG_RUST_VERSION");
 const MACOS: &str = "aarch64-apple-darwin";
 
 /// The programs that make up a C compiler. Together with Rust, they must be enough for `cargo run`.
@@ -16,28 +13,22 @@ const C_COMPILER: &[&str] = &["cc", "as", "ar", "ld"];
 /// The additional programs that the quick tests may run.
 const TEST_TOOLS: &[&str] = &["bash", "sh", "cat", "echo", "seq", "sleep", "true", "yes"];
 
-/// Type-checks everything that the README's two commands compile, using the oldest supported
-/// compiler, for both this machine and macOS. A single Cargo invocation checks both targets, so
-/// that they share build scripts and procedural macros.
-pub(crate) fn type_check() -> Result {
-    let bin = oldest_toolchain()?;
-    let host = shell::capture(Command::new(bin.join("rustc")).args(["--print", "host-tuple"]))?;
-    let mut cargo = Command::new(bin.join("cargo"));
-    cargo.current_dir(shell::root()).env("RUSTC", bin.join("rustc"));
-    cargo.args(["check", "--locked", "--workspace", "--lib", "--bins", "--tests", "--examples"]);
+/// Type-checks everything that the README's two commands compile on macOS.
+pub(crate) fn type_check_macos() -> Result {
+    require_target(MACOS)?;
     // The benchmarks require Linux, and neither of the two commands builds them.
-    cargo.args(["--exclude", "bench"]);
-    cargo.arg("--target-dir").arg(shell::target()?.join("msrv"));
+    let line = format!(
+        "cargo check --locked --workspace --exclude bench --lib --bins --tests --examples \
+         --target {MACOS}"
+    );
+    let mut cargo = shell::command(&line);
+    // Override the build script of aws-lc-sys, because compiling its C code needs Apple's SDK. Type
+    // checking only needs the pregenerated bindings.
     let library = aws_lc_library()?;
-    for target in [host.trim(), MACOS] {
-        // Override the build script of aws-lc-sys, because compiling its C code is slow and needs
-        // Apple's SDK. Type checking only needs the pregenerated bindings.
-        cargo.args(["--target", target]);
-        for setting in ["rustc-cfg=['universal','aws_lc_has_native_private_seed']", "include=''"] {
-            cargo.arg("--config").arg(format!("target.{target}.{library}.{setting}"));
-        }
+    for setting in ["rustc-cfg=['universal','aws_lc_has_native_private_seed']", "include=''"] {
+        cargo.arg("--config").arg(format!("target.{MACOS}.{library}.{setting}"));
     }
-    println!("$ cargo check, with Rust {MSRV}, for {} and {MACOS}", host.trim());
+    println!("$ {line}");
     shell::execute(&mut cargo)
 }
 
@@ -48,25 +39,14 @@ fn aws_lc_library() -> Result<String> {
     Ok(format!("aws_lc_{}", version.replace('.', "_")))
 }
 
-/// Returns the `bin` directory of the oldest supported toolchain. `.ci/install` names it in
-/// `TRIMARAN_MSRV_BIN`. Otherwise, it must have been installed with rustup.
-pub(super) fn oldest_toolchain() -> Result<PathBuf> {
-    let missing = format!(
-        "Rust {MSRV} is not installed\n  \
-         try: rustup toolchain install {MSRV} --profile minimal --target {MACOS}"
-    );
-    let bin = match env::var_os("TRIMARAN_MSRV_BIN") {
-        Some(bin) => PathBuf::from(bin),
-        None => {
-            let sysroot = shell::output(&format!("rustup run {MSRV} rustc --print sysroot"));
-            Path::new(sysroot.map_err(|_| missing)?.trim()).join("bin")
-        }
-    };
-    let version = shell::capture(Command::new(bin.join("rustc")).arg("--version"))?;
-    if !version.starts_with(&format!("rustc {MSRV}.")) {
-        return Err(format!("expected Rust {MSRV} in {}, found {version}", bin.display()).into());
+/// Returns an error if Rust's standard library for `target` is not installed.
+pub(crate) fn require_target(target: &str) -> Result {
+    let libraries = shell::output(&format!("rustc --print target-libdir --target {target}"))?;
+    if !Path::new(libraries.trim()).is_dir() {
+        let hint = format!("try: rustup target add {target}");
+        return Err(format!("the Rust target {target} is not installed\n  {hint}").into());
     }
-    Ok(bin)
+    Ok(())
 }
 
 /// Runs the quick tests and the long tests of `dev` and `lock` with the portable variants of the
@@ -93,11 +73,11 @@ pub(crate) fn test_portable() -> Result {
     outcome
 }
 
-/// Builds the binary from scratch and runs the quick tests, using the oldest supported compiler and
-/// a `PATH` that contains only the README's prerequisites. This fails if anything starts to need
-/// make, cmake, protoc, perl or python.
+/// Builds the binary from scratch and runs the quick tests, using a `PATH` that contains only the
+/// README's prerequisites. This fails if anything starts to need make, cmake, protoc, perl or
+/// python.
 pub(crate) fn test_prerequisites() -> Result {
-    let toolchain = oldest_toolchain()?;
+    let toolchain = Path::new(shell::output("rustc --print sysroot")?.trim()).join("bin");
     let target = shell::target()?.join("prerequisites");
     if target.exists() {
         fs::remove_dir_all(&target)?;
@@ -112,7 +92,7 @@ pub(crate) fn test_prerequisites() -> Result {
         for name in tools {
             symlink(find_program(name)?, path.join(name))?;
         }
-        println!("$ cargo {command}, with Rust {MSRV} and {} added to the PATH", tools.join(", "));
+        println!("$ cargo {command}, with Rust and {} added to the PATH", tools.join(", "));
         let mut cargo = shell::command(&format!("cargo {command} --locked"));
         shell::execute(cargo.env("PATH", &path).env("CARGO_TARGET_DIR", &target))?;
     }
@@ -138,10 +118,13 @@ mod tests {
     }
 
     #[test]
-    fn the_documentation_states_the_minimum_rust_version() {
-        for page in ["README.md", "docs/start/install.md"] {
+    fn ci_and_the_documentation_use_the_minimum_rust_version() {
+        let version = env!("CARGO_PKG_RUST_VERSION");
+        let workflow = shell::read(".github/workflows/ci.yml").unwrap();
+        assert!(workflow.contains(&format!("RUSTUP_TOOLCHAIN: \"{version}\"")));
+        for page in ["README.md", "CONTRIBUTING.md", "docs/start/install.md"] {
             assert!(
-                shell::read(page).unwrap().contains(&format!("Rust {MSRV} or newer")),
+                shell::read(page).unwrap().contains(&format!("Rust {version} or newer")),
                 "{page}"
             );
         }

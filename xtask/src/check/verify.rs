@@ -19,7 +19,7 @@ const STEPS: &[Step] = &[
     ("rustdoc", || {
         shell::run(&[("RUSTDOCFLAGS", "-D warnings")], "cargo doc --locked --workspace --no-deps")
     }),
-    ("msrv", platforms::type_check),
+    ("macos", platforms::type_check_macos),
     ("tests", || shell::run(&[], "cargo test --locked --workspace")),
 ];
 

@@ -3,6 +3,7 @@
 use super::pgo;
 use super::release::{Release, VERSION, copy, write};
 use super::target::Target;
+use crate::check::platforms::require_target;
 use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -98,11 +99,7 @@ fn compile(target: &Target, more_flags: &str) -> Result<PathBuf> {
 
 fn check_compilers(target: &Target) -> Result {
     let triple = &target.triple;
-    if !target.is_installed()? {
-        return Err(
-            format!("the Rust target is not installed\n  try: rustup target add {triple}").into()
-        );
-    }
+    require_target(triple)?;
     if target.is_musl() {
         let missing = "musl-gcc not found in PATH\n  try: apt-get install musl-tools";
         return if is_installed("musl-gcc") { Ok(()) } else { Err(missing.into()) };

@@ -1,8 +1,8 @@
 //! The platform that the packages are built for, and the tools needed to cross-compile for it.
 
+use crate::check::platforms::require_target;
 use std::env::consts::ARCH;
-use std::path::Path;
-use xtask::{Result, shell};
+use xtask::Result;
 
 pub(super) struct Target {
     /// The Rust target triple, such as `aarch64-unknown-linux-gnu`.
@@ -35,16 +35,10 @@ impl Target {
     /// glibc dynamically loads the modules listed in `/etc/nsswitch.conf`.
     pub(super) fn host() -> Result<Self> {
         let musl = Self::parse(&format!("{ARCH}-unknown-linux-musl"))?;
-        if musl.is_installed()? {
+        if require_target(&musl.triple).is_ok() {
             return Ok(musl);
         }
         Self::parse(&format!("{ARCH}-unknown-linux-gnu"))
-    }
-
-    /// Returns true if Rust has the standard library for this target.
-    pub(super) fn is_installed(&self) -> Result<bool> {
-        let line = format!("rustc --print target-libdir --target {}", self.triple);
-        Ok(Path::new(shell::output(&line)?.trim()).is_dir())
     }
 
     pub(super) fn is_cross(&self) -> bool {

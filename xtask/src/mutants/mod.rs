@@ -48,7 +48,7 @@ fn run_tests(
     let elsewhere = run_parallel(jobs, |job| match job {
         MutantJob::Explorer => {
             let named = names.join(",");
-            let env = Some((NAMED, named.as_str())).filter(|_| !names.is_empty());
+            let env = (!names.is_empty()).then_some((NAMED, named.as_str()));
             tests.passes(EXPLORER, env)
         }
         MutantJob::Targeted(mutant) => mutant.catch(tests),

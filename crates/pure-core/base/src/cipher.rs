@@ -110,6 +110,12 @@ pub const fn sealed_part(plain: &Range<usize>) -> Range<usize> {
     SALT_BYTES + first * (BLOCK_BYTES + TAG_BYTES)..SALT_BYTES + end * (BLOCK_BYTES + TAG_BYTES)
 }
 
+/// Splits `bytes` into blocks of `N` bytes, followed by a shorter block that may be empty.
+fn blocks<const N: usize>(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let (whole, last) = bytes.as_chunks::<N>();
+    whole.iter().map(|block| &block[..]).chain([last])
+}
+
 /// Returns the nonce for a block, which is its block number. Truncation is detected because only
 /// the last block of a text is shorter than a full block.
 fn block_nonce(number: usize) -> [u8; NONCE_BYTES] {
@@ -172,9 +178,7 @@ impl Key {
         let aead = self.aead("file", &salt);
         out.reserve(sealed_bytes(plain.len()));
         out.extend_from_slice(&salt);
-        let blocks = plain.chunks_exact(BLOCK_BYTES);
-        let last = blocks.remainder();
-        for (number, block) in blocks.chain([last]).enumerate() {
+        for (number, block) in blocks::<BLOCK_BYTES>(plain).enumerate() {
             let start = out.len();
             out.extend_from_slice(block);
             let tag = aead.seal(
@@ -189,10 +193,9 @@ impl Key {
     /// Decrypts the output of [`Self::seal`]. Returns `None` if authentication fails. Never panics.
     #[must_use]
     pub fn open(&self, associated: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
-        let (salt, blocks) = sealed.split_at_checked(SALT_BYTES)?;
-        let whole = blocks.chunks_exact(BLOCK_BYTES + TAG_BYTES);
-        let last = whole.remainder();
-        self.open_blocks(associated, salt, whole.chain([last]).enumerate(), blocks.len())
+        let (salt, body) = sealed.split_at_checked(SALT_BYTES)?;
+        let numbered = blocks::<{ BLOCK_BYTES + TAG_BYTES }>(body).enumerate();
+        self.open_blocks(associated, salt, numbered, body.len())
     }
 
     /// Decrypts the plaintext range `part`, given the text's salt and the range of the sealed text

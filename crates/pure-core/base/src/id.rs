@@ -58,57 +58,69 @@ macro_rules! number {
 
 number!(
     /// Identifies a node, which is one process with one data directory. It is never 0 on the wire.
-    NodeId, |it, f| show_id("n", it, f)
+    NodeId,
+    |it, f| show_id("n", it, f)
 );
 number!(
     /// Identifies a consensus group, which consists of the replicas of one shard. Group 0 is the
     /// metadata group, and group 1 stores the `default` keyspace.
-    GroupId, "g"
+    GroupId,
+    "g"
 );
 number!(
     /// The position of an entry in a group's log. Indexes start at 1, have no gaps, and are never
     /// reset.
-    Index, "i"
+    Index,
+    "i"
 );
 number!(
     /// A log sequence number, which is the position of a write in a lane's disk log. A lane is a
     /// set of groups that share one disk log. Durability is tracked by LSN and not by index,
     /// because an index can be overwritten.
-    Lsn, "s"
+    Lsn,
+    "s"
 );
 number!(
     /// Numbers the eras of a group's log. The number is stored in log records and messages, but is
     /// currently always 1. A membership change does not start a new era.
-    Era, "e"
+    Era,
+    "e"
 );
 number!(
     /// Identifies one lifetime of a replica's disk. A disk that is wiped gets a new incarnation.
-    Incarnation, "x"
+    Incarnation,
+    "x"
 );
 number!(
     /// Identifies the cluster that a file or connection belongs to.
-    ClusterId, |it, f| show_id("c", it, f)
+    ClusterId,
+    |it, f| show_id("c", it, f)
 );
 number!(
     /// A random number that distinguishes clusters that were bootstrapped with the same flags, and
     /// therefore have the same [`ClusterId`]. It is never 0.
-    ClusterIdentity, |it, f| write!(f, "{it:016x}")
+    ClusterIdentity,
+    |it, f| write!(f, "{it:016x}")
 );
 number!(
     /// Identifies a keyspace, which is a named set of keys with its own revisions.
-    KeyspaceId, "ks"
+    KeyspaceId,
+    "ks"
 );
 number!(
     /// A client-visible position in a keyspace's history. Revision 1 is the empty store.
-    Revision, "r"
+    Revision,
+    "r"
 );
 number!(
     /// Identifies a request that a node has received. The caller assigns it, and never reuses it.
-    RequestId, "a"
+    RequestId,
+    "a"
 );
 number!(
     /// Identifies an open watch on this node. The caller assigns it, and never reuses it.
-    WatchKey, "w"
+    WatchKey,
+    "w"
 );
 
 /// Formats a member or cluster ID. Real IDs use all 64 bits and are shown in hexadecimal, as in

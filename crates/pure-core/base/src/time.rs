@@ -101,8 +101,7 @@ fn nanoseconds(number: &str, unit: &str) -> Option<u128> {
         _ => return None,
     };
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let fraction =
-        Some(fraction.get(..18).unwrap_or(fraction)).filter(|_| !fraction.contains('.'))?;
+    let fraction = (!fraction.contains('.')).then_some(fraction.get(..18).unwrap_or(fraction))?;
     let digits: u128 = [whole, fraction].concat().parse().ok()?;
     Some(digits.checked_mul(unit)? / 10u128.pow(fraction.len() as u32))
 }

@@ -1,9 +1,9 @@
 module consul
 
-go 1.26.7
+go 1.27
 
 require (
-	github.com/hashicorp/consul/api v1.34.5
+	github.com/hashicorp/consul/api v1.35.0
 	github.com/hashicorp/go-hclog v1.6.3
 )
 

@@ -1,7 +1,5 @@
 """Tests what this release removes: `doctor` warns beforehand, and the replacements in the upgrade guide work."""
 
-from __future__ import annotations
-
 from harness import Lab, step
 
 from ..cluster import Releases

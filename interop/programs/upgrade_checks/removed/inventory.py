@@ -1,7 +1,5 @@
 """Finds what this release removes by comparing the two binaries, so that the upgrade guide cannot miss a removal."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Small clusters without a workload, and helpers for commands that are expected to fail."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """Tests the replacements for the removed features of `trimaran server` and `trimaran doctor`."""
 
-from __future__ import annotations
-
 import json
 
 from consul_checks import machines

@@ -1,7 +1,5 @@
 """Tests configurations that the old release accepts and the new one rejects, along with the fix for each."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass, field

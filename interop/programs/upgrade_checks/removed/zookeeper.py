@@ -1,7 +1,5 @@
 """Tests the replacements for the removed ZooKeeper flags, script symlinks and shell file support."""
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 import shutil

@@ -1,5 +1,5 @@
 module zookeeper
 
-go 1.18
+go 1.27
 
 require github.com/go-zookeeper/zk v1.0.4

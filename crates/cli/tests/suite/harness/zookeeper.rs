@@ -184,11 +184,12 @@ pub(crate) fn respond(
     password: &str,
 ) -> Result<Vec<u8>, i32> {
     let secret = Md5::digest(format!("{user}::{password}"));
-    let first = Md5::new().chain_update(secret).chain_update(format!(":{nonce}:c")).finalize();
-    let second = Md5::digest("AUTHENTICATE:u");
-    let proof = Md5::digest(format!("{first:x}:{nonce}:00000001:c:auth:{second:x}"));
+    let hex = |input: &[u8]| format!("{:032x}", u128::from_be_bytes(Md5::digest(input).into()));
+    let first = hex(&[&secret[..], format!(":{nonce}:c").as_bytes()].concat());
+    let second = hex(b"AUTHENTICATE:u");
+    let proof = hex(format!("{first}:{nonce}:00000001:c:auth:{second}").as_bytes());
     let token = format!(
-        "username={user},nonce=\"{nonce}\",nc=00000001,cnonce=c,digest-uri=u,response={proof:x}"
+        "username={user},nonce=\"{nonce}\",nc=00000001,cnonce=c,digest-uri=u,response={proof}"
     );
     client.call(SASL, &[&string(token)])
 }

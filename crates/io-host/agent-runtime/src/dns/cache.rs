@@ -211,7 +211,7 @@ impl Cache {
             },
         };
         let rows = |it: &Known| it.good.as_ref().map_or(0, |it| it.rows);
-        _ = self.rows.fetch_update(Relaxed, Relaxed, |it| {
+        _ = self.rows.try_update(Relaxed, Relaxed, |it| {
             Some((it + rows(&new)).saturating_sub(rows(&known)))
         });
         let result = match (&new.good, new.failure) {

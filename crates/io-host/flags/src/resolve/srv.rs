@@ -27,7 +27,8 @@ pub(super) fn query(server: SocketAddr, name: &str) -> Result<Vec<String>, Box<d
         CLASS::IN.into(),
         false,
     ));
-    *query.opt_mut() = Some(OPT { opt_codes: Vec::new(), udp_packet_size: UDP_BYTES, version: 0 });
+    *query.opt_mut() =
+        Some(OPT { opt_codes: Vec::new(), udp_packet_size: UDP_BYTES, version: 0, flags: 0 });
     let request = query.build_bytes_vec()?;
     let mut bytes = over_udp(server, &request)?;
     if simple_dns::header_buffer::has_flags(&bytes, PacketFlag::TRUNCATION)? {
@@ -38,9 +39,11 @@ pub(super) fn query(server: SocketAddr, name: &str) -> Result<Vec<String>, Box<d
         return Err(ANOTHER_QUERY.into());
     }
     if !matches!(response.rcode(), RCODE::NoError | RCODE::NameError) {
-        return Err(
-            format!("the name server returned response code {}", response.rcode() as u16).into()
-        );
+        return Err(format!(
+            "the name server returned response code {}",
+            u16::from(response.rcode())
+        )
+        .into());
     }
     let targets = response.answers.iter().filter_map(|record| match &record.rdata {
         RData::SRV(srv) => Some(format!("{}:{}", srv.target, srv.port).to_lowercase()),

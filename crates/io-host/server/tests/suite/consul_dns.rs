@@ -470,10 +470,7 @@ fn mutated_queries_get_bounded_well_formed_responses() {
             "{packet:?}"
         );
         let parsed = Packet::parse(&response).map(|it| it.has_flags(PacketFlag::RESPONSE));
-        assert!(
-            matches!(parsed, Ok(true) | Err(simple_dns::SimpleDnsError::InvalidQType(_))),
-            "{packet:?}"
-        );
+        assert!(matches!(parsed, Ok(true)), "{packet:?}");
         codes.insert(code);
     }
     assert!(codes.is_superset(&[0, 1, 2, 3, 4].into()), "{codes:?}");

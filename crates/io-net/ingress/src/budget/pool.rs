@@ -115,7 +115,7 @@ impl<O> Pool<O> {
     /// Resizes a charge. Returns false if the reservation cannot cover the new size.
     fn change(&self, from: usize, to: usize, grow: Grow) -> bool {
         let within = |bits| Slack::unpack(bits).after(from, to).map(Slack::pack);
-        if from == to || self.slack.fetch_update(Relaxed, Relaxed, within).is_ok() {
+        if from == to || self.slack.try_update(Relaxed, Relaxed, within).is_ok() {
             return true;
         }
         let mut balance = self.balance.lock();

@@ -400,7 +400,7 @@ impl Checkpointer {
         let StoredValues { chunks, saved, unreadable, incomplete, held, has_more_to_move } = values;
         let held_bytes: u64 = held.in_use().map(|it| u64::from(it.bytes)).sum();
         let is_awaited = self.is_defragmenting() && !held.is_empty();
-        self.held = Some(held).filter(|_| held_bytes > self.interval_bytes || is_awaited);
+        self.held = (held_bytes > self.interval_bytes || is_awaited).then_some(held);
         match self.defragmentation {
             Some(DefragStage::Choosing) => {
                 self.defragmentation = Some(DefragStage::Moving);

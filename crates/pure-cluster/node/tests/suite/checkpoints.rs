@@ -56,11 +56,11 @@ fn checkpoints_truncate_the_log_and_a_restart_recovers_from_them() {
     let mut cluster = Cluster::new();
     fill(&mut cluster, 0, 3000);
     cluster.run(in_step);
-    for at in 0..3 {
-        let log = files(&mut cluster.disks[at], "wal-");
+    for disk in &mut cluster.disks {
+        let log = files(disk, "wal-");
         assert!(log.len() <= 16, "{log:?}");
         assert!(!log.contains(&"wal-0-0000000000000001.seg".into()), "{log:?}");
-        assert_eq!(files(&mut cluster.disks[at], "manifest").len(), 4, "two of each group");
+        assert_eq!(files(disk, "manifest").len(), 4, "two of each group");
     }
     for at in 0..3 {
         cluster.kill(at);

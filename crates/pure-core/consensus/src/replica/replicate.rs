@@ -246,7 +246,7 @@ pub(crate) trait Replicate: Roles {
     /// Handles a follower's read index request.
     fn on_read_request(&mut self, heard: ResponseOrigin, ctx: u64, out: &mut Outbox) {
         let ResponseOrigin { from, non_voting, .. } = heard;
-        let follower = Some(from).filter(|_| mutant!(NonVotingCounts, !non_voting, true));
+        let follower = mutant!(NonVotingCounts, !non_voting, true).then_some(from);
         let (RoleView::Leader(leader), core) = self.parts() else {
             return out.drop_message("not the leader");
         };

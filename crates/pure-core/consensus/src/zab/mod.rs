@@ -180,7 +180,7 @@ impl Roles for Zab {
         match &self.role {
             Role::Follower(follower) => follower.leader.filter(|_| follower.state.up_to_date),
             Role::Candidate(_) => None,
-            Role::Leader(leader) => Some(self.core.me).filter(|_| leader.established),
+            Role::Leader(leader) => leader.established.then_some(self.core.me),
         }
     }
 }

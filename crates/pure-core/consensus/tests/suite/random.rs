@@ -323,7 +323,7 @@ impl Run {
     fn transfer(&mut self, id: u64) {
         let id = self.world.leader().unwrap_or(id);
         let to = NodeId(1 + self.prng.below(self.world.nodes.len() as u64));
-        let to = Some(to).filter(|_| self.prng.chance(1, 2));
+        let to = self.prng.chance(1, 2).then_some(to);
         self.feed(id, Input::Transfer { to });
     }
 

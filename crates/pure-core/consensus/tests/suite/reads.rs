@@ -41,11 +41,11 @@ fn read_is_not_confirmed_by_a_round_that_started_before_it() {
     let mut world = led(3);
     let first = read(&mut world, 1);
     let second = read(&mut world, 1);
-    let round: Vec<Flight> = world.net.drain(..).collect();
+    let round: Vec<Flight> = std::mem::take(&mut world.net);
     for flight in round {
         world.deliver(flight);
     }
-    let responses: Vec<Flight> = world.net.drain(..).collect();
+    let responses: Vec<Flight> = std::mem::take(&mut world.net);
     for flight in responses {
         world.deliver(flight);
     }

@@ -95,7 +95,8 @@ impl<'a> Query<'a> {
         };
         let rejected = |code| {
             let flags = RESPONSE | flags & (OPCODE | RECURSION_DESIRED);
-            outcome(code, [id_high, id_low, flags, code as u8, 0, 0, 0, 0, 0, 0, 0, 0].into())
+            let [_, code_low] = u16::from(code).to_be_bytes();
+            outcome(code, [id_high, id_low, flags, code_low, 0, 0, 0, 0, 0, 0, 0, 0].into())
         };
         match *counts {
             _ if flags & RESPONSE != 0 => Err(Outcome::Dropped("response")),
@@ -167,7 +168,8 @@ impl<'a> Query<'a> {
         if self.desires_recursion {
             packet.set_flags(PacketFlag::RECURSION_DESIRED);
         }
-        *packet.rcode_mut() = answer.code;
+        // The header holds four bits of the code, and `append_opt` writes the rest.
+        *packet.rcode_mut() = RCODE::from(u16::from(answer.code) & 0xf);
         packet.questions.push(self.question.clone());
         packet.answers = answer.records;
         packet.name_servers.extend(answer.authority);
@@ -229,7 +231,9 @@ fn cut(bytes: &mut Vec<u8>, counts: [usize; 3], capacity: usize) -> Option<()> {
     if kept < records + authority {
         *bytes.get_mut(2)? |= TRUNCATED;
     }
-    for (field, count) in bytes.get_mut(6..HEADER_BYTES)?.chunks_exact_mut(2).zip(counts) {
+    for (field, count) in
+        bytes.get_mut(6..HEADER_BYTES)?.as_chunks_mut::<2>().0.iter_mut().zip(counts)
+    {
         field.copy_from_slice(&u16::try_from(count.min(kept)).ok()?.to_be_bytes());
         kept -= count.min(kept);
     }
@@ -242,7 +246,7 @@ fn append_opt(bytes: &mut Vec<u8>, code: RCODE) -> Option<()> {
     let [high, low] = (DATAGRAM_BYTES_MAX as u16).to_be_bytes();
     // The fields are: root name, type 41, accepted UDP size, upper bits of the response code,
     // version 0, no flags and no options.
-    bytes.extend([0, 0, 41, high, low, code as u8 >> 4, 0, 0, 0, 0, 0]);
+    bytes.extend([0, 0, 41, high, low, (u16::from(code) >> 4) as u8, 0, 0, 0, 0, 0]);
     Some(())
 }
 

@@ -106,18 +106,20 @@ pub(super) fn verify(
         && field("authzid").is_none_or(|it| it == user);
     let secret = Md5::digest(format!("{user}:{}:{password}", field("realm").unwrap_or_default()));
     let acting = field("authzid").map(|it| format!(":{it}")).unwrap_or_default();
-    let first = Md5::new()
-        .chain_update(secret)
-        .chain_update(format!(":{nonce}:{cnonce}{acting}"))
-        .finalize();
+    let first = md5_hex([&secret[..], format!(":{nonce}:{cnonce}{acting}").as_bytes()].concat());
     let proof = |method: &str| {
-        let second = Md5::digest(format!("{method}:{uri}"));
-        format!("{:x}", Md5::digest(format!("{first:x}:{nonce}:00000001:{cnonce}:auth:{second:x}")))
+        let second = md5_hex(format!("{method}:{uri}"));
+        md5_hex(format!("{first}:{nonce}:00000001:{cnonce}:auth:{second}"))
     };
     // Each connection has its own nonce and gets only one attempt, so the timing of this comparison
     // does not leak anything useful.
     (is_plain && field("response")? == proof("AUTHENTICATE"))
         .then(|| (user.into(), format!("rspauth={}", proof(""))))
+}
+
+/// Returns the MD5 digest of `input` as 32 lowercase hexadecimal digits.
+fn md5_hex(input: impl AsRef<[u8]>) -> String {
+    format!("{:032x}", u128::from_be_bytes(Md5::digest(input).into()))
 }
 
 /// Parses a list of directives such as `name=value,name="quoted value"`.

@@ -106,7 +106,7 @@ impl KeyVersions {
 
     /// Returns the current pair, unless the key has been deleted.
     pub(super) fn now(&self) -> Option<&Pair> {
-        Some(&self.last).filter(|_| self.live)
+        self.live.then_some(&self.last)
     }
 
     /// Returns the pair as of revision `at`.

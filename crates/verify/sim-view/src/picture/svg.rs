@@ -98,7 +98,7 @@ pub fn svg(reports: &[Report], window: Window) -> String {
         scale.band = band;
         params(&mut out, &scale, report);
     }
-    let one = Some(first.params.protocol).filter(|_| reports.len() == 1);
+    let one = (reports.len() == 1).then_some(first.params.protocol);
     let transfers = reports.iter().flat_map(|report| &report.timeline).any(|event| {
         event.kind == EventKind::Transfer && (window.from..=window.to).contains(&event.at)
     });

@@ -71,7 +71,7 @@ impl Trace {
         assert!(numbers.len() + 3 <= NUMBERS_MAX, "too many numbers to hash for one event");
         let all = [self.hash, now.0, kind as u64].into_iter().chain(numbers.iter().copied());
         let mut used = 0;
-        for (place, number) in bytes.chunks_exact_mut(8).zip(all) {
+        for (place, number) in bytes.as_chunks_mut::<8>().0.iter_mut().zip(all) {
             place.copy_from_slice(&number.to_le_bytes());
             used += 8;
         }

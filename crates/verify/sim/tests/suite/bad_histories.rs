@@ -374,7 +374,7 @@ fn retained_revision_reported_as_compacted_is_detected() {
     let broken = |oldest| {
         says(move |it| {
             let watch_history = &mut it.history.watch_histories[0];
-            watch_history.batches.truncate(0);
+            watch_history.batches.clear();
             watch_history.progress.clear();
             watch_history.compacted = Some((Revision(oldest), usize::MAX));
         })

@@ -38,8 +38,9 @@ impl JwtKeys {
             .map_err(|_| format!("sign-method {method} is not supported; use one of {METHODS}"))?;
         if algorithm.family() == AlgorithmFamily::Hmac {
             let secret = secret(method, private)?;
-            let sign = EncodingKey::from_secret(&secret);
-            let verify = DecodingKey::from_secret(&secret);
+            let invalid = |error| format!("priv-key is not a valid secret for {method}: {error}");
+            let sign = EncodingKey::from_secret(&secret).map_err(invalid)?;
+            let verify = DecodingKey::from_secret(&secret).map_err(invalid)?;
             return Ok(Self { sign: Some(sign), verify, algorithm });
         }
         let pair = private.map(|path| key_pair(method, algorithm, path)).transpose()?;

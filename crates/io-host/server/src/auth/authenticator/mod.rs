@@ -277,7 +277,8 @@ impl Authenticator {
         let made = match &self.keys {
             None => {
                 let secret = self.secret().ok_or(Status::NO_LEADER)?;
-                encode(&Header::default(), &claims, &EncodingKey::from_secret(&secret))
+                EncodingKey::from_secret(&secret)
+                    .and_then(|key| encode(&Header::default(), &claims, &key))
             }
             Some(JwtKeys { sign: Some(key), algorithm, .. }) => {
                 encode(&Header::new(*algorithm), &claims, key)
@@ -301,7 +302,7 @@ impl Authenticator {
         };
         let token = match &self.keys {
             None => {
-                let key = DecodingKey::from_secret(&self.secret()?);
+                let key = DecodingKey::from_secret(&self.secret()?).ok()?;
                 decode(token, &key, &validation(Algorithm::HS256))
             }
             Some(keys) => decode(token, &keys.verify, &validation(keys.algorithm)),
@@ -382,8 +383,8 @@ mod tests {
     #[test]
     fn jwt_is_rejected_by_another_cluster_with_the_same_keys() {
         let [here, elsewhere] = [1, 2].map(|cluster| {
-            let sign = Some(EncodingKey::from_secret(b"k"));
-            let verify = DecodingKey::from_secret(b"k");
+            let sign = Some(EncodingKey::from_secret(b"k").unwrap());
+            let verify = DecodingKey::from_secret(b"k").unwrap();
             let keys = Some(JwtKeys { sign, verify, algorithm: Algorithm::HS256 });
             Authenticator { keys, ..authenticator(cluster, HOUR) }
         });

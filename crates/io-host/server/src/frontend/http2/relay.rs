@@ -241,7 +241,13 @@ impl Relay {
         let (response, mut slot) = tokio::select! {
             biased;
             // The lane also enforces the call's deadline, and may detect the expiry first.
-            response = response => Some(response?).filter(|_| !deadline::has_passed(deadline)).ok_or(deadline::exceeded())?,
+            response = response => {
+                let response = response?;
+                if deadline::has_passed(deadline) {
+                    return Err(deadline::exceeded());
+                }
+                response
+            }
             _ = poll_fn(|context| self.respond.poll_reset(context)) => return Ok(Code::Canceled as i32),
             () = deadline::until(deadline) => return Err(deadline::exceeded()),
             why = &mut cut_off => return Err(why),

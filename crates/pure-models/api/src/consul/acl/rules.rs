@@ -129,5 +129,5 @@ fn word(text: &str) -> Option<(String, &str)> {
     let end = text
         .find(|it: char| !it.is_ascii_alphanumeric() && !"_-".contains(it))
         .unwrap_or(text.len());
-    Some(text.split_at(end)).filter(|_| end > 0).map(|(word, rest)| (word.into(), rest))
+    (end > 0).then_some(text.split_at(end)).map(|(word, rest)| (word.into(), rest))
 }

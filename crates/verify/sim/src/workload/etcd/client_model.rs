@@ -256,8 +256,12 @@ impl ClientModel {
             etcd_result!(Ok(OpResult::LeaseGrant { id, ttl_s })) => {
                 let renewals = common.prng.below(5);
                 let ttl = Duration::from_secs(*ttl_s);
-                self.held = Some(HeldLease { id: *id, ttl, key_attached: false, renewals })
-                    .filter(|_| self.holder);
+                self.held = self.holder.then_some(HeldLease {
+                    id: *id,
+                    ttl,
+                    key_attached: false,
+                    renewals,
+                });
             }
             etcd_result!(Ok(OpResult::Lease { status, .. })) if status.ttl_s == 0 => {
                 self.held = None

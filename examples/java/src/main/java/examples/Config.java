@@ -26,7 +26,7 @@ public final class Config {
   private final Map<String, String> values = new TreeMap<>();
   private long revision;
 
-  public static void main(String[] args) throws Exception {
+  static void main() throws Exception {
     try (Client client = Cluster.builder().build()) {
       Config config = new Config();
       config.load(client);

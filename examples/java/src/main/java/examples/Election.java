@@ -17,7 +17,7 @@ import java.util.concurrent.ExecutionException;
  * "scheduler-status" once a second. Ctrl-C makes it resign.
  */
 public final class Election {
-  public static void main(String[] args) {
+  static void main(String[] args) {
     if (args.length != 1) {
       throw new IllegalArgumentException("usage: Election NAME");
     }

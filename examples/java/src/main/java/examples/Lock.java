@@ -19,7 +19,7 @@ import java.util.Scanner;
  * that it still holds the lock.
  */
 public final class Lock {
-  public static void main(String[] args) throws Exception {
+  static void main() throws Exception {
     // Closing the lease revokes it, which releases the lock.
     try (Client client = Cluster.builder().build();
         Lease lease = new Lease(client)) {
@@ -34,7 +34,7 @@ public final class Lock {
       if (own.isEmpty()) {
         throw new IllegalStateException("the lock was lost");
       }
-      long token = own.get(0).getCreateRevision();
+      long token = own.getFirst().getCreateRevision();
       System.out.println("acquired the lock with token " + token);
 
       String report = readReport(); // The lock can expire during this step.

@@ -23,7 +23,7 @@ public final class Reads {
   private static final ByteSequence KEY = bytes("clock");
 
   // ANCHOR: reads
-  public static void main(String[] args) throws InterruptedException {
+  static void main() throws InterruptedException {
     Session session = new Session();
     try (Client client = Cluster.builder().interceptor(session).build()) {
       KV kv = client.getKVClient();

@@ -22,7 +22,7 @@ import java.util.Scanner;
  */
 public final class Shards {
   // ANCHOR: shards
-  public static void main(String[] args) throws Exception {
+  static void main() throws Exception {
     try (Client client = Cluster.builder().header("trimaran-keyspace", "shop").build()) {
       KV kv = client.getKVClient();
 
@@ -51,9 +51,9 @@ public final class Shards {
     ByteSequence countKey = bytes("customers/" + customer + "/count");
     while (true) {
       List<KeyValue> current = retry(() -> kv.get(countKey)).getKvs();
-      long count = current.isEmpty() ? 0 : Long.parseLong(current.get(0).getValue().toString());
+      long count = current.isEmpty() ? 0 : Long.parseLong(current.getFirst().getValue().toString());
       // A missing key compares equal to revision 0.
-      long revision = current.isEmpty() ? 0 : current.get(0).getModRevision();
+      long revision = current.isEmpty() ? 0 : current.getFirst().getModRevision();
 
       Cmp isNew = new Cmp(orderKey, Cmp.Op.EQUAL, CmpTarget.createRevision(0));
       Cmp unchanged = new Cmp(countKey, Cmp.Op.EQUAL, CmpTarget.modRevision(revision));
@@ -63,7 +63,7 @@ public final class Shards {
       // This is safe to retry: once an attempt has been applied, the conditions are false.
       TxnResponse response =
           retry(() -> kv.txn().If(isNew, unchanged).Then(putOrder, putCount).Else(getOrder).commit());
-      if (response.isSucceeded() || response.getGetResponses().get(0).getCount() > 0) {
+      if (response.isSucceeded() || response.getGetResponses().getFirst().getCount() > 0) {
         return;
       }
       // Another client changed the count first, so read it again.

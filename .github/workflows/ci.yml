@@ -34,6 +34,8 @@ jobs:
       - uses: actions/checkout@v4
         with: {persist-credentials: false}
       - uses: mamba-org/setup-micromamba@v2
+      - uses: actions/setup-python@v5
+        with: {python-version-file: .python-version}
       # Some tests mount file systems and create network devices.
       - run: sudo --preserve-env env "PATH=$PATH" .ci/run
 
@@ -71,7 +73,17 @@ jobs:
         # `prove` builds the previous release from the history.
         with: {persist-credentials: false, fetch-depth: 0}
       - uses: mamba-org/setup-micromamba@v2
+      - uses: actions/setup-python@v5
+        with: {python-version-file: .python-version}
       - if: startsWith(matrix.task, 'interop')
         uses: actions/setup-go@v5
         with: {go-version-file: interop/linearizability/go.mod, cache: false}
       - run: sudo --preserve-env env "PATH=$PATH" bash -c 'source .ci/install && cargo xtask ${{ matrix.task }}'
+      # A seed does not reproduce a linearizability violation, so keep the evidence.
+      - if: failure() && startsWith(matrix.task, 'interop')
+        uses: actions/upload-artifact@v4
+        with:
+          name: linearizability-${{ strategy.job-index }}
+          path: |
+            target/linearizability
+            !target/linearizability/mutant

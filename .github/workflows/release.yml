@@ -71,6 +71,8 @@ jobs:
         with: {persist-credentials: false}
       - uses: actions/download-artifact@v4
         with: {path: packages}
+      - uses: actions/setup-python@v5
+        with: {python-version-file: .python-version}
       - run: sudo apt-get update -q && sudo apt-get install -q -y qemu-user
       # Artifacts do not keep their file modes.
       - run: install packages/amd64/trimaran-*-linux-amd64 "$RUNNER_TEMP/trimaran"

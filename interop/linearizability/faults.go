@@ -10,6 +10,7 @@ import (
 
 	"linearizability/cluster"
 	"linearizability/history"
+	"linearizability/workload"
 )
 
 // A fault disturbs a healthy cluster, and then undoes anything that the cluster cannot fix itself.
@@ -35,6 +36,7 @@ var faults = []fault{
 	{"remove-leader", func(r *run, ctx context.Context) error { return r.removeMember(ctx, r.nextLeader()) }, 1, -1},
 	{"remove-any", func(r *run, ctx context.Context) error { return r.removeMember(ctx, r.anyNode()) }, 1, -1},
 	{"reshard", (*run).reshard, 1, 0},
+	{"kill-during-copy", (*run).killDuringCopy, 1, 0},
 	{"reshard-and-kill", (*run).reshardAndKill, 1, 0},
 }
 
@@ -180,23 +182,68 @@ func (r *run) removeMember(ctx context.Context, node *cluster.Node) error {
 	return r.cluster.Remove(ctx, node)
 }
 
-// reshard retries, because the cluster cancels the change if it would pause writes for too long.
+// reshard completes a resharding during which writes were acknowledged. It retries, because the
+// cluster cancels the change if it would pause writes for too long.
 func (r *run) reshard(ctx context.Context) error {
-	shards := r.otherShardCount()
-	return cluster.Wait(ctx, "the keyspace has been resharded", func(ctx context.Context) error {
-		result := <-r.cluster.Reshard(ctx, shards)
-		status, err := r.cluster.WaitUntilHealthy(ctx)
-		if err == nil && len(status.Keyspace(cluster.Sharded).Shards) != shards {
-			return fmt.Errorf("the shard count is unchanged (command result: %v)", result)
+	for range maxReshardAttempts {
+		shards, result, err := r.beginOnlineCopy(ctx)
+		if err != nil {
+			return err
 		}
-		return err
-	})
+		r.logf("  the result of the command is %v", <-result)
+		if err := r.settle(ctx); err != nil || r.shardCount() == shards {
+			return err
+		}
+	}
+	return errors.New("every resharding was cancelled")
 }
 
-// reshardAndKill kills a node during a resharding, which the cluster may either finish or cancel. If
-// the resharding ends before the kill, it tries again with a shorter delay.
+func (r *run) killDuringCopy(ctx context.Context) error {
+	_, result, err := r.beginOnlineCopy(ctx)
+	if err != nil {
+		return err
+	}
+	err = r.kill(ctx, r.anyNode())
+	r.logf("  the result of the interrupted command is %v", <-result)
+	return err
+}
+
+// beginOnlineCopy starts a resharding, and returns while it is still copying, once it has seen writes
+// being acknowledged. If the copy ends too soon for that, it adds data and tries again.
+func (r *run) beginOnlineCopy(ctx context.Context) (shards int, result <-chan error, err error) {
+	for range maxReshardAttempts {
+		shards = r.otherShardCount()
+		result = r.cluster.Reshard(ctx, shards)
+		if isOnline, err := r.writesContinueDuringCopy(ctx); err != nil || isOnline {
+			return shards, result, err
+		}
+		r.logf("  saw no writes during the copy; the result of the command is %v", <-result)
+		for goal := max(2*r.fillerBatches, minFillerBatches); r.fillerBatches < goal; r.fillerBatches++ {
+			if err := workload.AddFiller(ctx, r.cluster.Nodes[0], r.fillerBatches); err != nil {
+				return 0, nil, err
+			}
+		}
+		if err := r.settle(ctx); err != nil {
+			return 0, nil, err
+		}
+	}
+	return 0, nil, errors.New("no writes were acknowledged during any copy")
+}
+
+func (r *run) writesContinueDuringCopy(ctx context.Context) (bool, error) {
+	if isCopying, err := r.cluster.IsCopying(ctx); !isCopying {
+		return false, err
+	}
+	if err := r.waitForProgress(ctx); err != nil {
+		return false, err
+	}
+	return r.cluster.IsCopying(ctx)
+}
+
+// reshardAndKill kills a node at a random time while the command is running, so that it can also hit
+// the start or the switch. If the command ends before the kill, it tries again with a shorter delay.
 func (r *run) reshardAndKill(ctx context.Context) error {
-	for limit := time.Second; limit > time.Millisecond; limit /= 2 {
+	for limit := 4 * time.Second; limit > time.Millisecond; limit /= 2 {
 		result := r.cluster.Reshard(ctx, r.otherShardCount())
 		if r.sleepUpTo(ctx, limit) == nil && len(result) == 0 {
 			err := r.kill(ctx, r.anyNode())
@@ -211,10 +258,14 @@ func (r *run) reshardAndKill(ctx context.Context) error {
 	return errors.New("every resharding ended before a node could be killed")
 }
 
+func (r *run) shardCount() int {
+	return len(r.status.Keyspace(cluster.Sharded).Shards)
+}
+
 func (r *run) otherShardCount() int {
 	for {
 		shards := minShards + r.rng.IntN(maxShards-minShards+1)
-		if shards != len(r.status.Keyspace(cluster.Sharded).Shards) {
+		if shards != r.shardCount() {
 			return shards
 		}
 	}

@@ -15,6 +15,9 @@ import (
 const (
 	initialNodes, initialShards = 3, 4
 	minShards, maxShards        = 2, 6
+	maxReshardAttempts          = 6
+	// minFillerBatches is the amount of filler to add when a copy first turns out to be too short.
+	minFillerBatches = 64
 	// writersPerNode is the number of writing clients for each workload. There is also one reader.
 	writersPerNode = 2
 	// progressWrites is the number of writes that shows that a workload is being served.
@@ -39,6 +42,8 @@ type run struct {
 	isolations []isolation
 	// targets counts the leaders that were picked, so that the keyspaces can take turns.
 	targets int
+	// fillerBatches counts the calls to workload.AddFiller.
+	fillerBatches int
 }
 
 func newRun(o options, protocol, dir string) *run {

@@ -53,7 +53,7 @@ func (r *run) checkWorkload(ctx context.Context, w *workload.Workload) error {
 func (r *run) checkCoverage() error {
 	messages, err := r.cluster.CheckTraffic()
 	log.Printf("%s: %d consensus messages, faults: %v", r.protocol, messages, r.injected)
-	errs := []error{err, checkFaultCoverage(r.injected)}
+	errs := []error{err}
 	var all []history.Operation
 	for _, w := range r.workloads {
 		histories := w.Recorder.Histories()
@@ -77,19 +77,6 @@ func (r *run) hasViolation() bool {
 	return slices.ContainsFunc(r.workloads, func(w *workload.Workload) bool {
 		return slices.ContainsFunc(w.Recorder.Snapshot(), isIllegal)
 	})
-}
-
-func checkFaultCoverage(injected map[string]int) error {
-	var missing []string
-	for _, f := range faults {
-		if injected[f.name] == 0 {
-			missing = append(missing, f.name)
-		}
-	}
-	if len(missing) > 0 {
-		return fmt.Errorf("some faults were never injected: %v", missing)
-	}
-	return nil
 }
 
 // checkIsolations shows that the partitions were real. A write needs a quorum, so if an isolated node

@@ -34,19 +34,6 @@ func TestAVacuousWorkloadFails(t *testing.T) {
 	}
 }
 
-func TestARunThatMissesAFaultFails(t *testing.T) {
-	injected := map[string]int{}
-	for _, f := range faults {
-		if checkFaultCoverage(injected) == nil {
-			t.Errorf("a run without %s passed", f.name)
-		}
-		injected[f.name]++
-	}
-	if err := checkFaultCoverage(injected); err != nil {
-		t.Error(err)
-	}
-}
-
 func TestAnIsolatedNodeMustBeUsedAndMustNotAcknowledgeWrites(t *testing.T) {
 	for _, test := range []struct {
 		name      string

@@ -18,6 +18,8 @@ type Status struct {
 	Nodes    []struct{ Name, ID, Role string }
 	Rebuild  struct {
 		IsRunning bool `json:"is_running"`
+		// Copied is the progress of the copy, from 0 to 1.
+		Copied float64
 	}
 	Keyspaces []Keyspace
 }
@@ -58,11 +60,8 @@ func (c *Cluster) node(name string) *Node {
 func (c *Cluster) WaitUntilHealthy(ctx context.Context) (status *Status, err error) {
 	start := time.Now()
 	err = Wait(ctx, "the cluster is healthy", func(ctx context.Context) (err error) {
-		if status, err = c.Nodes[0].status(ctx); err != nil {
+		if status, err = c.statusSince(ctx, start); err != nil {
 			return err
-		}
-		if status.AtMillis < start.UnixMilli() {
-			return fmt.Errorf("the node returned a cached status")
 		}
 		return c.checkHealth(status)
 	})
@@ -75,6 +74,26 @@ func (c *Cluster) WaitUntilHealthy(ctx context.Context) (status *Status, err err
 		}
 	}
 	return status, c.learnIDs(status)
+}
+
+// IsCopying returns true if a resharding was still copying data at some time during this call.
+func (c *Cluster) IsCopying(ctx context.Context) (bool, error) {
+	start := time.Now()
+	var status *Status
+	err := Wait(ctx, "the status is current", func(ctx context.Context) (err error) {
+		status, err = c.statusSince(ctx, start)
+		return err
+	})
+	return err == nil && status.Rebuild.IsRunning && status.Rebuild.Copied < 1, err
+}
+
+// statusSince returns the status, or an error if it was cached before the given time.
+func (c *Cluster) statusSince(ctx context.Context, since time.Time) (*Status, error) {
+	status, err := c.Nodes[0].status(ctx)
+	if err == nil && status.AtMillis < since.UnixMilli() {
+		return nil, fmt.Errorf("the node returned a cached status")
+	}
+	return status, err
 }
 
 func (c *Cluster) checkHealth(s *Status) error {

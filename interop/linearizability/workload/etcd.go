@@ -45,6 +45,24 @@ func connectEtcd(keyspace string) func(*cluster.Node) (client, error) {
 	}
 }
 
+// AddFiller writes 128 keys to the sharded keyspace, so that copying it takes longer. Each batch
+// number has its own keys, which are outside all histories.
+func AddFiller(ctx context.Context, node *cluster.Node, batch int) error {
+	c, err := connectEtcd(cluster.Sharded)(node)
+	if err != nil {
+		return err
+	}
+	defer c.close()
+	var puts []clientv3.Op
+	for key := range 128 {
+		puts = append(puts, clientv3.OpPut(fmt.Sprintf("filler-%d/%d", batch, key), "filler"))
+	}
+	return cluster.Wait(ctx, "the filler is stored", func(ctx context.Context) error {
+		_, err := c.(etcdClient).kv.Txn(ctx).Then(puts...).Commit()
+		return err
+	})
+}
+
 // intercept selects the keyspace, and marks the errors whose cause rules out any effect.
 func intercept(keyspace string) grpc.UnaryClientInterceptor {
 	return func(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn,

@@ -220,7 +220,7 @@ fn a_removed_initial_member_does_not_bootstrap_again() {
     run(&[&format!("--endpoints=127.0.0.1:{}", first[0]), "member", "remove", "--keep=n2"]).ok();
     assert_eq!(pod.wait(), Some(0));
 
-    assert_eq!(Running::start(initial_member()).wait(), Some(1));
+    assert_eq!(Running::start(initial_member()).wait(), Some(128));
     let mut joining = initial_member();
     joining.arg(format!("--join=127.0.0.1:{}", second[0]));
     let _pod = Running::start(joining);

@@ -27,6 +27,10 @@ def server_cases(home: Path) -> Iterator[Case]:
     ca = home / "ca.crt"
     for flag in (f"--trusted-ca-file={ca}", f"--peer-trusted-ca-file={ca}", "--peer-cert-allowed-cn=a"):
         yield Case(flag.partition("=")[0], [*server, flag], server)
+    file = home / "server.yaml"
+    file.write_text(f"data-dir: {home}/data\n")
+    from_file = ["trimaran", "server", f"--config-file={file}"]
+    yield Case("--trusted-ca-file", [*from_file, f"--trusted-ca-file={ca}"], from_file)
 
 
 def zookeeper_cases(home: Path) -> Iterator[Case]:

@@ -169,7 +169,8 @@ impl BlockerNote {
 /// Substrings of the errors returned when too few members are running. Released clients match on
 /// these messages, so they never change.
 const NEEDS_MORE_MEMBERS: [&str; 3] =
-    ["unhealthy cluster", "not enough started members", "no majority without it"];
+    ["unhealthy cluster", "not enough started members", NO_MAJORITY];
+const NO_MAJORITY: &str = "no majority without it";
 
 /// Converts a rejected membership change into a failure, first listing any members that are down.
 ///
@@ -184,6 +185,13 @@ pub(crate) async fn explain_rejection(why: Error, context: &ClientContext) -> Fa
     {
         for node in health.nodes.iter().filter(|it| !it.may_run()) {
             let Some(trouble) = node.trouble() else { continue };
+            if text.contains(NO_MAJORITY) {
+                // This is the error for removing a member that is down, so do not suggest that again.
+                note!(
+                    "{trouble}\n  try: start the member, or find the shard with: trimaran doctor"
+                );
+                continue;
+            }
             let id = node.member.id;
             note!(
                 "{trouble}\n  \

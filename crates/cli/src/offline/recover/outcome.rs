@@ -17,6 +17,14 @@ pub(super) fn describe(survivors: &[Survivor], plan: &RescuePlan) -> Vec<String>
     }
     for shards in plan.shards.chunk_by(|one, next| one.keyspace == next.keyspace) {
         lines.extend(describe_keyspace(shards));
+        for (keyspace, node) in &plan.older_copies {
+            if shards.iter().any(|it| it.keyspace == *keyspace) {
+                lines.push(format!(
+                    "  {node} still has data from before this keyspace was resharded or restored. To \
+                     recover it, run this command on that directory alone."
+                ));
+            }
+        }
     }
     lines.extend(describe_metadata(plan));
     lines

@@ -35,7 +35,38 @@ impl ClusterStatus {
         if group.has_quorum(|node| votes(node.0)) {
             return None;
         }
-        let members = self.members.iter().map(|it| it.id);
+        // If every replica is damaged, even the best report can list voters that left long ago.
+        let has_left = |id| {
+            self.has_reported(id) && !self.holds(id, shard.group) && !shard.nodes.contains(&id)
+        };
+        let members = self.members.iter().map(|it| it.id).filter(|id| !has_left(*id));
         Some(members.filter(|id| group.voters().contains(&NodeId(*id)) && !votes(*id)).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proto::etcdserverpb::Member;
+    use proto::trimaranpb::Held;
+
+    /// Regression test: a recovery asked for the removal of members 2 and 3, which were healthy but
+    /// no longer had the shard.
+    #[test]
+    fn the_outdated_voters_of_a_damaged_replica_are_not_abandoned() {
+        let shard = Shard { group: 2, nodes: vec![1, 4, 5], ..Shard::default() };
+        let intact = Held { group: 2, voters: shard.nodes.clone(), ..Held::default() };
+        let damaged = Held { voters: vec![1, 2, 3], non_voting: true, ..intact.clone() };
+        let lost_holders = |last: &Held| {
+            let members = (1..=5).map(|id| Member { id, ..Member::default() }).collect();
+            let mut status = ClusterStatus::new(Vec::new(), members, Vec::new());
+            status.reporters.extend(1..=5);
+            for (member, held) in [(1, &damaged), (4, &damaged), (5, last)] {
+                status.add(vec![held.clone()], Some(member));
+            }
+            status.lost_holders(&shard)
+        };
+        assert_eq!(lost_holders(&intact), Some(vec![1, 4]));
+        assert_eq!(lost_holders(&damaged), Some(vec![1]));
     }
 }

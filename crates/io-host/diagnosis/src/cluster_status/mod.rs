@@ -258,9 +258,10 @@ impl ClusterStatus {
                     .insert(member, held.clone());
             }
             let leads = member == Some(held.leader);
-            let better = self.held.get(&held.group).is_none_or(|known| {
-                (held.leader != 0, held.term, leads) > (known.leader != 0, known.term, false)
-            });
+            // A non-voting replica may have lost the entries that changed the group's voters.
+            let rank = |it: &Held| (it.leader != 0, it.leader != 0 || !it.non_voting, it.term);
+            let known = self.held.get(&held.group);
+            let better = known.is_none_or(|known| (rank(&held), leads) > (rank(known), false));
             if better {
                 self.held.insert(held.group, held);
             }

@@ -299,8 +299,8 @@ fn member_problems(nodes: &[NodeHealth], cluster_status: Option<&ClusterStatus>)
 /// Returns a hint if the cluster serves all keys, but the new shards of a rebuild have no quorum.
 /// The missing members cannot be removed until the rebuild has been cancelled.
 fn rebuild_hint(state: HealthState, keyspaces: &[KeyspaceHealth]) -> Option<String> {
-    let stuck =
-        keyspaces.iter().filter(|it| state == HealthState::Degraded && it.lost > it.stalled);
+    let serves_reads = matches!(state, HealthState::Degraded | HealthState::ReadOnly);
+    let stuck = keyspaces.iter().filter(|it| serves_reads && it.lost > it.stalled);
     let name = stuck.filter_map(KeyspaceHealth::rebuilt_keyspace).next()?;
     Some(format!("start the missing members, or run: trimaran keyspace cancel {name}"))
 }

@@ -9,7 +9,7 @@ const REVOCATION_LIST: &str = "TRIMARAN_PEER_CRL_FILE";
 
 /// The security-related flags of `trimaran server` whose environment variables are not read under
 /// the `consul` symlink.
-const UNSUPPORTED_PROTECTIONS: &str = "cert-file key-file trusted-ca-file client-cert-auth client-crl-file auto-tls \
+const UNSUPPORTED_PROTECTIONS: &str = "certs-dir cert-file key-file trusted-ca-file client-cert-auth client-crl-file auto-tls \
     peer-cert-file peer-key-file peer-client-cert-file peer-client-key-file peer-trusted-ca-file peer-client-cert-auth \
     peer-cert-allowed-cn peer-cert-allowed-hostname peer-auto-tls tls-min-version cipher-suites root-password-file \
     audit-log host-whitelist consul-acl-default-policy dns-token-file";

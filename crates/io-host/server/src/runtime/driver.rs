@@ -196,6 +196,7 @@ impl Driver {
                 Action::Job(work) => drop(self.work.send(work)),
                 Action::Send { to, class, frame } => self.peers.send(execution, to, class, frame),
                 Action::Identity(identity) => self.authenticator.set(identity),
+                Action::IdentityConfirmed { until } => self.authenticator.confirm(until),
                 Action::Protection(level) => self.authenticator.set_protection(level),
                 Action::Peers(peers) => self.peers.replace(peers),
                 Action::Connect { peer, connections } => self.peers.connect(peer, connections),

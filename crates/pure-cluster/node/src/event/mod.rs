@@ -216,6 +216,12 @@ pub enum Action {
     /// Use these settings to authenticate callers from now on. Authentication is disabled until the
     /// first such action.
     Identity(Identity),
+    /// Those settings were recently confirmed to be current.
+    IdentityConfirmed {
+        /// The time after which their signing key must no longer be used to verify new tokens,
+        /// since it may have been replaced.
+        until: base::Time,
+    },
     /// Enforce this protection level while authentication is disabled. `None` means that the level
     /// is not known yet.
     Protection(Option<Protection>),

@@ -9,6 +9,7 @@
 //! - Weak reads and watches involve no other node, so that check is not enough for them. The node
 //!   periodically *confirms* its copy with a linearizable read, and rejects weak reads and watches
 //!   if the last confirmation is older than [`RIGHTS_AGE_MAX`].
+//!   The driver needs the same confirmation before it trusts the key that signs login tokens.
 //! - A node that is new, has lost its disk or is repairing its log may not know that any users
 //!   exist. It queues requests until its first confirmation completes ([`users_are_trusted`]).
 
@@ -54,6 +55,8 @@ pub(crate) struct Authorizer {
     /// they came from.
     identity: Identity,
     identity_revision: u64,
+    /// The confirmation that was last reported to the driver.
+    identity_confirmed: Option<Time>,
     /// Requests that are waiting for the auth state to be confirmed, oldest first. Each is an
     /// admitted request.
     waiting: VecDeque<WaitingRequest>,
@@ -331,8 +334,18 @@ impl Authorizer {
         self.rights.of_need(users, caller, keyspace, need)
     }
 
-    /// Notifies the driver if the authentication settings have changed.
+    /// Notifies the driver if the authentication settings have changed or have been confirmed.
     pub(crate) fn publish_identity(&mut self, groups: &Groups, out: &mut Vec<Action>) {
+        // The change must come first, or the confirmation would apply to the previous settings.
+        self.publish_changed_identity(groups, out);
+        if self.identity.enabled && self.identity_confirmed != confirmed(groups) {
+            self.identity_confirmed = confirmed(groups);
+            let until = self.identity_confirmed.map(|at| at + RIGHTS_AGE_MAX);
+            out.extend(until.map(|until| Action::IdentityConfirmed { until }));
+        }
+    }
+
+    fn publish_changed_identity(&mut self, groups: &Groups, out: &mut Vec<Action>) {
         let Some(users) = groups.users().filter(|it| it.revision() != self.identity_revision)
         else {
             return;

@@ -728,6 +728,12 @@ impl Replica {
                 && self.log.members().votes(self.log.me)
     }
 
+    /// Returns true if this replica has not caught up since it was loaded, but can still expect to.
+    pub(crate) fn is_starting(&self) -> bool {
+        !self.reads.has_recovered()
+            && (!self.reads.serves_weak_reads() || self.log.leader().is_some())
+    }
+
     /// Returns true if this replica is so far behind that it is fetching a checkpoint.
     pub(crate) const fn is_fetching(&self) -> bool {
         self.checkpoints.fetch.is_some()

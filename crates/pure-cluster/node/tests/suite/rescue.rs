@@ -260,3 +260,21 @@ fn a_rescue_reports_a_shard_as_lost_if_its_initial_copy_is_damaged() {
     }
     assert_eq!(rescued(&mut cluster, &[0]).1.len(), 1);
 }
+
+/// Regression test: the report said that no directory had a usable copy, although the member that
+/// had missed the resharding still had all keys.
+#[test]
+fn a_rescue_points_out_a_directory_that_has_the_old_shards_of_a_lost_keyspace() {
+    let mut cluster = Cluster::new();
+    begin_resharding(&mut cluster, &["customer-0/name".into()]);
+    let outdated = look(&cluster.disks[0]);
+    cluster.run(|it| !metadata(it).rebuilds().newest().unwrap().is_running());
+    wait(&mut cluster, Duration::from_secs(1));
+    cluster.kill(0);
+    for _ in 0..2 {
+        damage_record(&mut cluster.disks[0], b"customer-0/name");
+    }
+    let name = outdated.name().to_owned();
+    let plan = rescue::choose(&[outdated, look(&cluster.disks[0])]).unwrap();
+    assert_eq!(plan.older_copies, [("orders".to_owned(), name)]);
+}

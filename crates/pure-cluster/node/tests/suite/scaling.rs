@@ -514,8 +514,21 @@ fn a_metadata_leader_that_was_dropped_from_default_removes_its_dead_successor() 
     assert!(!metadata(&cluster).members().has(new));
 }
 
-/// Returns a cluster of three whose last member has been down for a while, and that member's ID.
-fn with_member_down(prepare: impl FnOnce(&mut Cluster)) -> (Cluster, NodeId) {
+/// The stages in which a member can be missing without having been declared dead.
+#[derive(Clone, Copy, Debug)]
+enum Outage {
+    JustCrashed,
+    Unresponsive,
+    Maintenance,
+}
+
+const OUTAGES: [Outage; 3] = [Outage::JustCrashed, Outage::Unresponsive, Outage::Maintenance];
+
+/// Returns a cluster of three in which a follower is down, that member's ID, and the leader.
+fn with_member_down(
+    outage: Outage,
+    prepare: impl FnOnce(&mut Cluster),
+) -> (Cluster, NodeId, usize) {
     let mut cluster = Cluster::started(|name, seed| {
         let usual = options(name, seed);
         BootOptions { repair: ReplacementPolicy { replace_after: None, ..usual.repair }, ..usual }
@@ -523,30 +536,43 @@ fn with_member_down(prepare: impl FnOnce(&mut Cluster)) -> (Cluster, NodeId) {
     cluster.run(Cluster::led);
     prepare(&mut cluster);
     wait(&mut cluster, Duration::from_secs(5));
-    let down = id(&cluster, 2);
-    cluster.kill(2);
-    wait(&mut cluster, Duration::from_secs(15));
-    (cluster, down)
+    let leader = cluster.leader();
+    let follower = if leader == 2 { 1 } else { 2 };
+    let down = id(&cluster, follower);
+    if let Outage::Maintenance = outage {
+        let offline = KeyspaceChange::Offline { node: down, on: true };
+        cluster.execute(leader, plain(Body::ChangeKeyspaces(offline)));
+    }
+    cluster.kill(follower);
+    if let Outage::Unresponsive = outage {
+        wait(&mut cluster, Duration::from_secs(15));
+    }
+    (cluster, down, leader)
 }
 
 /// Regression test: some shards were assigned to that member alone, which then could not be removed.
 #[test]
 fn lowering_the_replica_count_leaves_no_shard_to_a_member_that_is_down() {
-    let (mut cluster, down) = with_member_down(|it| drop(create(it, 0, 6, 3)));
-    let change = KeyspaceChange::Replicate { keyspace: KeyspaceId::named("orders"), replicas: 1 };
-    cluster.execute(0, plain(Body::ChangeKeyspaces(change)));
-    wait(&mut cluster, Duration::from_secs(10));
-    assert!(metadata(&cluster).keyspaces().shards().all(|it| it.nodes != [down]));
-
-    cluster.execute(0, plain(Body::ChangeMembers(MemberChange::Remove(down))));
-    assert!(!metadata(&cluster).members().has(down));
-    cluster.run(|it| metadata(it).keyspaces().shards().all(|it| it.nodes.len() == 1 && !it.moving));
+    for outage in OUTAGES {
+        let (mut cluster, down, at) = with_member_down(outage, |it| drop(create(it, 0, 6, 3)));
+        let keyspace = KeyspaceId::named("orders");
+        let change = KeyspaceChange::Replicate { keyspace, replicas: 1 };
+        cluster.execute(at, plain(Body::ChangeKeyspaces(change)));
+        wait(&mut cluster, Duration::from_secs(20));
+        for shard in metadata(&cluster).keyspaces().shards() {
+            let is_done = shard.nodes.len() == 1 && !shard.moving;
+            assert!(is_done && shard.nodes != [down], "{outage:?}: {shard:?}");
+        }
+    }
 }
 
 /// Regression test: the new keyspace had shards without a quorum.
 #[test]
 fn a_new_keyspace_with_two_replicas_avoids_a_member_that_is_down() {
-    let (mut cluster, down) = with_member_down(|_| {});
-    assert!(matches!(create(&mut cluster, 0, 6, 2), Response::Keyspaces(_)));
-    assert!(metadata(&cluster).keyspaces().shards().all(|it| !it.nodes.contains(&down)));
+    for outage in OUTAGES {
+        let (mut cluster, down, at) = with_member_down(outage, |_| {});
+        assert!(matches!(create(&mut cluster, at, 6, 2), Response::Keyspaces(_)));
+        let avoids = metadata(&cluster).keyspaces().shards().all(|it| !it.nodes.contains(&down));
+        assert!(avoids, "{outage:?}");
+    }
 }

@@ -204,6 +204,20 @@ fn a_new_watch_on_a_voter_without_space_to_catch_up_starts_at_the_current_revisi
     cluster.step(2, Event::Watch { key: WatchKey(1), open });
     wait(&mut cluster, MOMENT);
     assert_eq!(cluster.watched, [(WatchKey(1), WatchEvent::Opened { revision: current })]);
+
+    // The same must hold at every point while the replica catches up.
+    leave_free(&mut cluster, 2, u64::from(u32::MAX));
+    cluster.watched.clear();
+    for key in 2..300 {
+        let open = crate::watches::open(KeyRange::One("k".into()), None, 10);
+        cluster.step(2, Event::Watch { key: WatchKey(key), open });
+        wait(&mut cluster, Duration::from_millis(50));
+    }
+    wait(&mut cluster, MOMENT);
+    assert!(!has_rejected(&cluster, 2));
+    assert_eq!(cluster.watched.len(), 298);
+    let opened = WatchEvent::Opened { revision: current };
+    assert_eq!(cluster.watched.iter().find(|(_, event)| *event != opened), None);
 }
 
 /// Regression test: the in-memory size of the values was compared with their file size, so the node

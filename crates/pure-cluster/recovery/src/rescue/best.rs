@@ -24,7 +24,31 @@ use node::state::machine::GroupMachine;
 /// Fails if the directories belong to different clusters, or if none of them contains a readable
 /// member list.
 pub fn choose(survivors: &[Survivor]) -> Result<RescuePlan, RescueError> {
-    report(&BestCopies::of(survivors)?, survivors)
+    let mut plan = report(&BestCopies::of(survivors)?, survivors)?;
+    plan.older_copies = older_copies(&plan, survivors);
+    Ok(plan)
+}
+
+/// See [`RescuePlan::older_copies`].
+fn older_copies(plan: &RescuePlan, survivors: &[Survivor]) -> Vec<(String, String)> {
+    let mut found = Vec::new();
+    let lost: Vec<_> = plan.shards.iter().filter(|it| it.held.is_none()).collect();
+    if lost.is_empty() || survivors.len() == 1 {
+        return found;
+    }
+    for survivor in survivors.chunks(1) {
+        let Ok(alone) = choose(survivor) else { continue };
+        for Chosen { keyspace, group, held, .. } in alone.shards {
+            if let Some(held) = held
+                && lost.iter().any(|it| it.keyspace == keyspace)
+                && plan.shards.iter().all(|it| it.group != group)
+            {
+                found.push((keyspace, held.node));
+            }
+        }
+    }
+    found.dedup();
+    found
 }
 
 /// Returns the most recent state of the first shard of a keyspace, or `None` if no survivor is a
@@ -78,6 +102,7 @@ fn report(best: &BestCopies, survivors: &[Survivor]) -> Result<RescuePlan, Rescu
         has_authentication: metadata.users().enabled(),
         shards,
         unknown_groups: best.unknown_groups.clone(),
+        older_copies: Vec::new(),
     })
 }
 
@@ -137,7 +162,8 @@ impl BestCopies {
         };
         let has_switched = new_shards.iter().any(|it| has_reached(it, ShardPhase::Open));
         let is_complete = new_shards.iter().all(|it| has_reached(it, ShardPhase::Filled));
-        let has_copy = |it: &Shard| self.groups.get(&it.group).is_some_and(GroupCopy::has_state);
+        // An old shard has all of its writes only if its log is readable up to the seal.
+        let has_copy = |it: &Shard| has_reached(&it.group, ShardPhase::Sealed);
         let old = metadata.keyspaces().get(rebuild.keyspace());
         let has_old_shards = old.is_some_and(|it| it.shards.iter().all(has_copy));
         // A complete but stale keyspace is better than one with missing shards.

@@ -40,6 +40,9 @@ pub struct RescuePlan {
     /// The groups that were created or put into service after the recovered metadata was written.
     /// They do not belong to any known keyspace, so their data is lost.
     pub unknown_groups: Vec<GroupId>,
+    /// Pairs of a keyspace that has lost shards, and a node whose directory still has data from before
+    /// that keyspace was rebuilt. Such data can only be recovered with the older metadata.
+    pub older_copies: Vec<(String, String)>,
 }
 
 /// The copy of a shard that the new cluster starts from.

@@ -131,7 +131,10 @@ impl World {
             }
             Action::Note(note) => self.on_note(node, &note),
             // The simulator needs no peer addresses, and requests carry their caller's identity.
-            Action::Peers(_) | Action::Identity(_) | Action::Protection(_) => {}
+            Action::Peers(_)
+            | Action::Identity(_)
+            | Action::IdentityConfirmed { .. }
+            | Action::Protection(_) => {}
             Action::Connect { peer, connections } => {
                 if let Some(&to) = self.hosts.nodes.get(&peer)
                     && let Some(mut all) = self.connections()

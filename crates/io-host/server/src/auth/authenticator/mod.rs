@@ -10,7 +10,7 @@ use crate::os::clock;
 use crate::os::clock::{Moment, PeerClocks};
 use crate::transport::identity::Origin;
 use api::etcd::error::{Code, Status};
-use base::{ClusterId, NodeId};
+use base::{ClusterId, NodeId, Time};
 use bytes::Bytes;
 use config::TokenKind;
 use http::{HeaderMap, HeaderValue};
@@ -51,6 +51,8 @@ pub(crate) struct Authenticator {
     keys: Option<JwtKeys>,
     ttl: Duration,
     state: RwLock<AuthState>,
+    /// The time until which the cluster's secret is known to be current, in milliseconds of uptime.
+    confirmed_until_ms: AtomicU64,
     changed: Notify,
     /// The protection level that the lane enforces while authentication is disabled, or `None` if
     /// it is not known yet.
@@ -125,6 +127,7 @@ impl Authenticator {
             keys,
             ttl,
             state: RwLock::default(),
+            confirmed_until_ms: AtomicU64::new(0),
             changed: Notify::new(),
             protection: watch::Sender::new(None),
         })
@@ -150,6 +153,11 @@ impl Authenticator {
     pub(crate) fn set(&self, identity: Identity) {
         *self.state.write() = AuthState { identity, tokens: HashMap::new() };
         self.changed.notify_one();
+    }
+
+    /// Records that the installed settings can be trusted until the given time.
+    pub(crate) fn confirm(&self, until: Time) {
+        self.confirmed_until_ms.store(until.0 / 1_000_000, Ordering::Release);
     }
 
     /// Installs a new protection level from the lane.
@@ -208,6 +216,10 @@ impl Authenticator {
         }
         if text.len() > TOKEN_BYTES_MAX {
             return Err(Status::INVALID_TOKEN);
+        }
+        // A node that was down or cut off may have a secret that a removed member also knows.
+        if self.keys.is_none() && self.confirmed_until_ms.load(Ordering::Acquire) < now {
+            return Err(Status::RIGHTS_UNCONFIRMED);
         }
         let verified_with = self.state.read().identity.clone();
         let claims = self.verify(text).ok_or(Status::INVALID_TOKEN)?;
@@ -337,7 +349,20 @@ mod tests {
         let authenticator =
             Authenticator::new(ClusterId(cluster), &TokenKind::Simple(ttl)).expect("no files");
         authenticator.set(Identity { enabled: true, secret: "secret".into() });
+        authenticator.confirm(Time(u64::MAX));
         authenticator
+    }
+
+    /// Regression test: a member that had missed a removal accepted tokens that were forged with the
+    /// removed member's secret.
+    #[test]
+    fn only_known_tokens_are_accepted_while_the_secret_is_unconfirmed() {
+        let here = authenticator(1, HOUR);
+        let [known, unknown] = ["ann", "root"].map(|it| headers(&here.token(it, 7).unwrap()));
+        here.confirm(clock::now() + HOUR / 6);
+        assert!(here.caller_at(Moment::now, &known, None).is_ok());
+        assert!(here.caller_at(later(20), &known, None).is_ok());
+        assert_eq!(here.caller_at(later(20), &unknown, None), Err(Status::RIGHTS_UNCONFIRMED));
     }
 
     fn headers(token: &str) -> HeaderMap {

@@ -230,14 +230,14 @@ fn candidates(view: &PlannerView<'_>, rebuild: Option<&RebuildPlan>, replicas: u
     // Zone diversity normally matters more than avoiding a member that is briefly unresponsive, unless
     // a shard could end up without a quorum. A rebuild always avoids them, since it pauses writes
     // until all its shards have a quorum.
-    let is_missing = |it: &&Member| it.is_unresponsive && it.presence == Presence::Up;
+    let is_missing = |it: &&Member| view.is_suspected(it.id) && it.presence == Presence::Up;
     let missing = view.members.all().filter(is_missing).count();
     let avoids_unresponsive = rebuild.is_some() || missing * 2 >= replicas;
     let availability = |node: &Node| match view.members.get(node.id) {
         Some(Member { presence: Presence::Dead, .. }) | None => Availability::Dead,
         Some(_) if view.host.net.links.wiped.contains(&node.id) => Availability::Wiped,
         Some(Member { presence: Presence::Offline, .. }) => Availability::Offline,
-        Some(it) if it.is_unresponsive && avoids_unresponsive => Availability::Unresponsive,
+        Some(it) if view.is_suspected(it.id) && avoids_unresponsive => Availability::Unresponsive,
         Some(_) if view.host.disk.is_full(node.id) => Availability::Full,
         Some(_) if view.undecided.contains(&node.id) => Availability::Undecided,
         Some(_) => Availability::Up,

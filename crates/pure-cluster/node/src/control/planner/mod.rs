@@ -246,6 +246,18 @@ impl PlannerView<'_> {
         self.members.get(node).is_some_and(|it| it.presence == presence)
     }
 
+    /// Returns true if a member is in maintenance or appears to be down. This notices a crash as soon
+    /// as the connection closes, which is long before the metadata records it.
+    fn is_suspected(&self, node: NodeId) -> bool {
+        let net = &self.host.net;
+        let has_crashed = net.links.hears(self.now, node) && !net.reaches(self.now, node);
+        node != self.host.own.me && (has_crashed || net.links.is_unresponsive(self.now, node))
+            || self
+                .members
+                .get(node)
+                .is_none_or(|it| it.is_unresponsive || it.presence != Presence::Up)
+    }
+
     fn is_reachable(&self, node: NodeId) -> bool {
         node == self.host.own.me || self.host.net.links.hears(self.now, node)
     }

@@ -137,9 +137,9 @@ impl Planner {
             let is_heard = |node: NodeId| view.is_reachable(node);
             let arrives =
                 to.iter().all(|node| shard.nodes.contains(node) || view.can_take(shard, *node));
-            // The plan still counts on members that are down but have not been declared dead.
+            // If too few replicas are healthy, a smaller group may be left without a quorum.
             let shrinks_to_minority = to.len() < shard.nodes.len()
-                && to.iter().filter(|node| is_heard(**node)).count() * 2 <= to.len();
+                && to.iter().filter(|node| !view.is_suspected(**node)).count() * 2 <= to.len();
             if !self.liveness.may_act()
                 || shrinks_to_minority
                 || moves && !(arrives && (shard.moving || shard.has_majority(is_heard)))

@@ -44,7 +44,17 @@ impl<'a> Substitutes<'a> {
         let mut arriving = planned.replicas.iter().filter(|node| !shard.nodes.contains(node));
         !leaving.any(|node| is_offline(*node))
             && !planned.replicas.iter().any(|node| self.view.is_move_blocked_by(shard, *node))
+            && !self.drops_healthy_replica(shard, planned)
             && arriving.all(|node| self.view.can_take(shard, *node))
+    }
+
+    /// Returns true if a planned placement reduces the number of replicas by dropping a healthy one,
+    /// although it keeps one that is suspected to be down.
+    fn drops_healthy_replica(&self, shard: &Shard, planned: &Placed) -> bool {
+        let is_healthy = |node: NodeId| self.may_stay(shard, node) && !self.view.is_suspected(node);
+        planned.replicas.len() < shard.nodes.len()
+            && planned.replicas.iter().any(|node| self.view.is_suspected(*node))
+            && shard.nodes.iter().any(|node| is_healthy(*node) && !planned.replicas.contains(node))
     }
 
     /// Returns a placement for the shard that replaces as many lost replicas as possible.
@@ -52,9 +62,10 @@ impl<'a> Substitutes<'a> {
         let (mut nodes, mut lost): (Vec<NodeId>, Vec<NodeId>) =
             shard.nodes.iter().partition(|node| self.may_stay(shard, **node));
         while nodes.len() > replicas
-            && let Some(surplus) = self.most_crowded(&nodes)
+            && let Some(surplus) = self.least_useful(&nodes)
         {
             nodes.retain(|node| *node != surplus);
+            self.load.entry(surplus).and_modify(|load| *load = load.saturating_sub(1));
         }
         while nodes.len() < replicas
             && let Some(substitute) = self.best_substitute(shard, &nodes)
@@ -100,9 +111,12 @@ impl<'a> Substitutes<'a> {
         able.min_by_key(|it| self.crowding(it, nodes)).map(|it| it.id)
     }
 
-    fn most_crowded(&self, nodes: &[NodeId]) -> Option<NodeId> {
+    /// Returns the replica to drop first: one that is suspected to be down, or else the most crowded.
+    fn least_useful(&self, nodes: &[NodeId]) -> Option<NodeId> {
         let members = nodes.iter().filter_map(|node| self.view.members.get(*node));
-        members.max_by_key(|it| self.crowding(it, nodes)).map(|it| it.id)
+        members
+            .max_by_key(|it| (self.view.is_suspected(it.id), self.crowding(it, nodes)))
+            .map(|it| it.id)
     }
 
     /// Returns the number of `nodes` in the member's zone, and the member's load relative to its

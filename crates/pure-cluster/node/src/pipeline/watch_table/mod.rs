@@ -5,6 +5,10 @@
 //! moves away, the local replica stops receiving entries, and a relay takes over the watch by
 //! polling another node. If permissions change, all watches are authorized again.
 //!
+//! A watch without a start revision begins at the replica's current revision. If that revision is
+//! known to be out of date, the watch is deferred until the replica has caught up. If that takes
+//! longer than an election timeout, the watch is relayed.
+//!
 //! After an online rebuild, watches move to the keyspace's new shards (see [`Handover`]).
 //!
 //! A watch is terminated with an error if its shard is deleted, if its permission is revoked, or if
@@ -55,6 +59,10 @@ const CHECKS_PER_TURN: usize = WATCHES_MAX / 8;
 pub(crate) struct WatchTable {
     all: BTreeMap<WatchKey, WatchEntry>,
     relays: Relays,
+    /// The watches that are waiting for a replica to catch up, each with its deadline.
+    deferred: BTreeMap<WatchKey, (WatchOpen, Time)>,
+    /// The groups that they are waiting for, each with the earliest of its deadlines.
+    awaited: BTreeMap<GroupId, Time>,
     /// The local replicas that may have watches or pending polls from other nodes.
     watched: BTreeSet<GroupId>,
     /// The auth revision against which all watches have been authorized.
@@ -101,18 +109,20 @@ impl WatchTable {
         open: WatchOpen,
         out: &mut Vec<Action>,
     ) {
-        if let Err(why) = self.try_open(host, authorizer, now, key, open, out) {
+        let watch = (open, now + host.election_timeout());
+        if let Err(why) = self.try_open(host, authorizer, now, key, watch, out) {
             out.push(Action::Watch { key, term: 1, event: WatchEvent::Error(why) });
         }
     }
 
+    /// Opens a watch, or defers it until `deadline` at the latest.
     fn try_open(
         &mut self,
         host: &mut ReplicaHost,
         authorizer: &mut Authorizer,
         now: Time,
         key: WatchKey,
-        open: WatchOpen,
+        (open, deadline): (WatchOpen, Time),
         out: &mut Vec<Action>,
     ) -> Result<(), RequestError> {
         if !users_are_trusted(host) {
@@ -139,12 +149,14 @@ impl WatchTable {
         if is_unknown_fence(host.groups.users(), fence) {
             return Err(Unavailable::RightsUnconfirmed.into());
         }
-        if self.all.len() >= WATCHES_MAX {
+        if self.all.len() + self.deferred.len() >= WATCHES_MAX {
             return Err(Unavailable::TooManyRequests.into());
         }
         let is_pinned = open.shard.is_some();
         let entry = WatchEntry { keyspace, group, is_relayed: false, is_pinned, request, purpose };
-        if let Some(service) = relayed_service(host, group, keyspace) {
+        let must_wait = open.from.is_none() && is_catching_up(host, group);
+        let overdue = service_of(host, keyspace).filter(|_| must_wait && deadline <= now);
+        if let Some(service) = relayed_service(host, group, keyspace).or(overdue) {
             if service != open.filter.service() {
                 return Err(BadRequest::NoSuchKeyspace.into());
             }
@@ -155,8 +167,26 @@ impl WatchTable {
         if host.groups.get(group).is_some_and(|it| !host.groups.is_filled(it)) {
             return Err(Unavailable::Rebuilding.into());
         }
-        self.watched.insert(group);
-        let replica = host.wake(now, group).ok_or(BadRequest::NoSuchKeyspace)?;
+        if must_wait && now < deadline {
+            let earliest = self.awaited.entry(group).or_insert(deadline);
+            *earliest = deadline.min(*earliest);
+            self.deferred.insert(key, (open, deadline));
+            return Ok(());
+        }
+        self.open_locally(host, now, key, open, entry, out)
+    }
+
+    fn open_locally(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        key: WatchKey,
+        open: WatchOpen,
+        entry: WatchEntry,
+        out: &mut Vec<Action>,
+    ) -> Result<(), RequestError> {
+        self.watched.insert(entry.group);
+        let replica = host.wake(now, entry.group).ok_or(BadRequest::NoSuchKeyspace)?;
         let machine = replica.machine();
         if machine.kind() != Some(open.filter.service()) {
             return Err(BadRequest::NoSuchKeyspace.into());
@@ -181,6 +211,25 @@ impl WatchTable {
         Ok(())
     }
 
+    /// Retries the deferred watches if one of their replicas has caught up, or a deadline has passed.
+    fn open_deferred(
+        &mut self,
+        host: &mut ReplicaHost,
+        authorizer: &mut Authorizer,
+        now: Time,
+        out: &mut Vec<Action>,
+    ) {
+        if self.awaited.iter().all(|(group, until)| now < *until && is_catching_up(host, *group)) {
+            return;
+        }
+        self.awaited.clear();
+        for (key, watch) in core::mem::take(&mut self.deferred) {
+            if let Err(why) = self.try_open(host, authorizer, now, key, watch, out) {
+                out.push(Action::Watch { key, term: 1, event: WatchEvent::Error(why) });
+            }
+        }
+    }
+
     /// Grants a watch credit for more batches.
     pub(crate) fn credit(
         &mut self,
@@ -192,7 +241,11 @@ impl WatchTable {
         match self.source(host, now, key) {
             Some(Source::Local(watches)) => watches.credit(key, batches),
             Some(Source::Relayed(relay)) => relay.credit(key, batches),
-            None => {}
+            None => {
+                if let Some((open, _)) = self.deferred.get_mut(&key) {
+                    open.credit = open.credit.saturating_add(batches);
+                }
+            }
         }
     }
 
@@ -220,6 +273,9 @@ impl WatchTable {
         now: Time,
         key: WatchKey,
     ) -> Option<u64> {
+        if self.deferred.remove(&key).is_some() {
+            return Some(NO_TERM);
+        }
         let mut term = None;
         match self.source(host, now, key) {
             Some(Source::Local(watches)) => watches.close(key),
@@ -262,7 +318,7 @@ impl WatchTable {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.all.is_empty()
+        self.all.is_empty() && self.deferred.is_empty()
     }
 
     /// Adds the relayed watches to the node's statistics.
@@ -289,6 +345,9 @@ impl WatchTable {
         let is_filled = host.groups.get(group).is_some_and(|it| host.groups.is_filled(it));
         let replica =
             host.groups.get_mut(group).filter(|_| is_filled).ok_or(Unavailable::Elsewhere)?;
+        if matches!(poll.mode, PollMode::Current(_)) && replica.is_starting() {
+            return Err(Unavailable::Elsewhere.into());
+        }
         let state = replica.state.service().ok_or(Unavailable::Elsewhere)?;
         if poll.mode == PollMode::History {
             let response = read_history(&poll, state).ok_or(Unavailable::Elsewhere)?;
@@ -498,6 +557,7 @@ impl WatchTable {
         out: &mut Vec<Action>,
     ) {
         self.hand_over(host, now, out);
+        self.open_deferred(host, authorizer, now, out);
         let mut unauthorized = self.find_unauthorized(host, authorizer, now);
         let is_fenced = |it: &&Replica| is_unknown_fence(host.groups.users(), it.state.fence());
         for replica in host.groups.touched().take_while(|_| !self.all.is_empty()).filter(is_fenced)
@@ -597,13 +657,26 @@ fn relayed_service(
     group: GroupId,
     keyspace: KeyspaceId,
 ) -> Option<ServiceKind> {
-    let replica = host.groups.get(group);
-    if group == GroupId::DEFAULT {
-        let is_behind = is_stale(host, group) || replica.is_some_and(Replica::is_fetching);
-        return is_behind.then(ServiceKind::default);
+    let keeps_up = |it: &Replica| match group {
+        GroupId::DEFAULT => !it.is_fetching(),
+        _ => it.is_caught_up(),
+    };
+    let is_here = !is_stale(host, group) && host.groups.get(group).is_some_and(keeps_up);
+    service_of(host, keyspace).filter(|_| !is_here)
+}
+
+fn service_of(host: &ReplicaHost, keyspace: KeyspaceId) -> Option<ServiceKind> {
+    if keyspace == KeyspaceId::DEFAULT {
+        return Some(ServiceKind::default());
     }
-    let is_here = !is_stale(host, group) && replica.is_some_and(Replica::is_caught_up);
-    host.groups.keyspace(keyspace).filter(|_| !is_here).map(|it| it.service)
+    host.groups.keyspace(keyspace).map(|it| it.service)
+}
+
+/// Returns true if the local replica's revision may be older than one that this node's clients have
+/// seen, either before a restart or in a response from another replica.
+fn is_catching_up(host: &ReplicaHost, group: GroupId) -> bool {
+    let shown = host.groups.shown(group).unwrap_or_default();
+    host.groups.get(group).is_some_and(|it| it.is_starting() || it.machine().applied() < shown)
 }
 
 /// Returns true if this node has no replica that keeps up with the group, so that neither new nor

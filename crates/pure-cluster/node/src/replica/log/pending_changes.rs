@@ -79,7 +79,10 @@ fn could_reach_removed_member(
 ) -> bool {
     let still_receives = |node| metadata.has_left(node) && !turn.outgoing.removed.contains(&node);
     // A pending change may complete a removal. A key that follows it would never be discarded.
-    let is_key = matches!(change, UsersChange::SetSecret(_) | UsersChange::Enable { .. });
+    let is_key = matches!(
+        change,
+        UsersChange::SetSecret(_) | UsersChange::Enable { .. } | UsersChange::Begin { .. }
+    );
     let mut pending = pending_changes_and_gaps(log, metadata.applied());
     log.participants().into_iter().any(still_receives)
         || is_key && pending.any(|it| !matches!(it, Some(Change::Users(_))))

@@ -473,7 +473,7 @@ impl Cluster {
                     assert_ne!(node, me, "nobody finds itself silent");
                 }
                 Action::Note(note) => self.notes.push((at, note)),
-                Action::Identity(_) | Action::Protection(_) => {}
+                Action::Identity(_) | Action::IdentityConfirmed { .. } | Action::Protection(_) => {}
             }
         }
         if let Some(joining) = rejoin {

@@ -45,6 +45,10 @@ const UNPREFIXED: [&str; 3] = ["jute.maxbuffer", "readonlymode.enabled", JAAS];
 /// of them is set.
 const LOGIN_SWITCHES: [&str; 2] = ["sessionRequireClientSASLAuth", "enforce.auth.enabled"];
 
+const NOT_PASSED: &str =
+    "the startup script did not pass this property to Java, so it has no effect";
+const MOVE_TO_FILE: &str = "move the setting to zoo.cfg, or remove it";
+
 const WORDS: &str = "4lw.commands.whitelist";
 
 /// The four-letter words that are enabled if no whitelist is configured.
@@ -89,7 +93,7 @@ impl Launch<'_> {
             notices.reject("ZooKeeperServerMain", why, "remove the server.N lines");
         }
         if self.is_java() {
-            self.reject_unused_login_switches(file, keys, &mut notices);
+            self.reject_unused_shell_files(file, keys, &mut notices);
         } else {
             self.reject_shell_files(file, &mut notices);
         }
@@ -147,23 +151,31 @@ impl Launch<'_> {
         }
     }
 
-    /// Rejects a shell file that requires authentication, if the script did not pass that on to Java.
+    /// Rejects the properties in shell files that the script did not pass on to Java.
     ///
     /// Release 0.2 read all of these files, while Debian's script ignores `java.env` and
     /// `JAVA_OPTS`. An upgrade could therefore silently turn off authentication. A text search
     /// cannot tell whether the shell would have run the line, so an explicit setting takes precedence.
-    fn reject_unused_login_switches(&self, file: &Path, keys: &Keys, notices: &mut Notices) {
+    fn reject_unused_shell_files(&self, file: &Path, keys: &Keys, notices: &mut Notices) {
         for path in self.shell_files(file).into_iter().filter(|it| it.is_file()) {
-            let text = std::fs::read_to_string(&path).unwrap_or_default();
-            for key in LOGIN_SWITCHES.into_iter().filter(|it| !keys.contains_key(*it)) {
-                let option = format!("-Dzookeeper.{key}=true");
-                if text.lines().any(|it| !it.trim_start().starts_with('#') && it.contains(&option))
-                {
-                    let why = "the startup script did not pass this property to Java, so clients \
-                         would not have to authenticate";
-                    let fix = "move the setting to zoo.cfg, or remove it from the file";
-                    notices.reject(format!("{key} in {}", path.display()), why, fix);
+            let name = path.to_string_lossy();
+            let text = match std::fs::read(&path) {
+                Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+                Err(error) => {
+                    let why = format!("cannot check this file for security settings: {error}");
+                    notices.reject(name, &why, "make it readable, or delete it");
+                    continue;
                 }
+            };
+            for (key, value) in shell_properties(&text) {
+                let matters = requires_login(&key, &value) || table::is_binding(&key, &value);
+                if matters && !keys.contains_key(&key) {
+                    notices.reject(format!("{key} in {name}"), NOT_PASSED, MOVE_TO_FILE);
+                }
+            }
+            if shell_words(&text).any(|word| [".", "source"].contains(&word)) {
+                let why = "this file sources another one, which Trimaran cannot check";
+                notices.warn(name, why, "move any ZooKeeper properties in that file to zoo.cfg");
             }
         }
     }
@@ -189,17 +201,34 @@ impl Launch<'_> {
                 }
                 // ZooKeeper would also ignore this property, and the variable may be intended for
                 // another application on this machine.
-                let why = "the startup script did not pass this variable to Java, so the setting has \
-                     no effect";
-                let fix = "move the setting to zoo.cfg, or remove it from the variable";
-                if LOGIN_SWITCHES.contains(&key.as_str()) && value.eq_ignore_ascii_case("true") {
-                    notices.reject(setting, why, fix);
+                if requires_login(&key, &value) {
+                    notices.reject(setting, NOT_PASSED, MOVE_TO_FILE);
                 } else if table::is_binding(&key, &value) {
-                    notices.warn(setting, why, fix);
+                    notices.warn(setting, NOT_PASSED, MOVE_TO_FILE);
                 }
             }
         }
     }
+}
+
+/// Returns true if a property may require clients to authenticate. Its value can be an unexpanded
+/// shell variable.
+fn requires_login(key: &str, value: &str) -> bool {
+    LOGIN_SWITCHES.contains(&key) && !value.eq_ignore_ascii_case("false")
+}
+
+/// Returns the words in a shell file, except for comments and the options of clients.
+fn shell_words(text: &str) -> impl Iterator<Item = &str> {
+    let is_for_clients = |word: &str| word.starts_with("CLIENT_JVMFLAGS=");
+    text.lines().flat_map(move |line| {
+        line.split_whitespace().take_while(move |it| !it.starts_with('#') && !is_for_clients(it))
+    })
+}
+
+/// Returns the ZooKeeper properties that a shell file mentions.
+fn shell_properties(text: &str) -> impl Iterator<Item = (String, String)> {
+    let options = shell_words(text).filter_map(|word| word.get(word.find("-D")?..));
+    options.filter_map(property).filter(|(key, _)| !key.starts_with('-'))
 }
 
 /// Returns the ZooKeeper properties that a startup script could read from an environment variable.

@@ -13,12 +13,21 @@ const LOGIN: &str = "-Dzookeeper.sessionRequireClientSASLAuth=true";
 /// Reads a `zoo.cfg` with the given Java options and environment variables. `files` are created in
 /// the same directory, and each contains a property that requires authentication.
 fn started(options: &[&str], variables: &[(&str, &str)], files: &[&str]) -> ZooCfg {
+    started_with(options, variables, files, format!("SERVER_JVMFLAGS={LOGIN}").as_bytes())
+}
+
+fn started_with(
+    options: &[&str],
+    variables: &[(&str, &str)],
+    files: &[&str],
+    content: &[u8],
+) -> ZooCfg {
     let name = format!("trimaran-jvm-{}-{:?}", std::process::id(), std::thread::current().id());
     let dir = std::env::temp_dir().join(name);
     fs::create_dir_all(&dir).unwrap();
     fs::write(dir.join("zoo.cfg"), b"# \xe9\ndataDir=/no/zk\nclientPort=1").unwrap();
     for name in files {
-        fs::write(dir.join(name), format!("SERVER_JVMFLAGS={LOGIN}")).unwrap();
+        fs::write(dir.join(name), content).unwrap();
     }
     let jvm_option = options.iter().map(ToString::to_string).collect();
     let args = JvmArgs { jvm_option, ..JvmArgs::default() };
@@ -58,8 +67,19 @@ fn a_shell_file_is_rejected_without_a_java_command_line() {
 /// the symlink to that script turned off authentication without any warning.
 #[test]
 fn a_login_switch_in_a_shell_file_that_the_script_ignored_is_rejected() {
-    let rejection = started(&[MAIN_CLASS], &[], &["java.env"]).notices.check().unwrap_err();
-    assert!(rejection.contains("sessionRequireClientSASLAuth in "), "{rejection}");
+    let notices = |content: &[u8]| started_with(&[MAIN_CLASS], &[], &["java.env"], content).notices;
+    for value in ["true", "TRUE", "'true'", "$REQUIRE_LOGIN"] {
+        let line = format!("FLAGS=\"-Dzookeeper.sessionRequireClientSASLAuth={value} $FLAGS\"");
+        let rejection = notices(&[b"# \xe9\n", line.as_bytes()].concat()).check().unwrap_err();
+        assert!(rejection.contains("sessionRequireClientSASLAuth in "), "{rejection}");
+    }
+    for other in ["F=-Dzookeeper.clientPortAddress=127.0.0.1", "F=-Dzookeeper.audit.enable=true"] {
+        assert!(notices(other.as_bytes()).check().is_err(), "{other}");
+    }
+    for harmless in [format!("# F={LOGIN}"), format!("export CLIENT_JVMFLAGS={LOGIN}")] {
+        assert_eq!(notices(harmless.as_bytes()).check(), Ok(()), "{harmless}");
+    }
+    assert_eq!(notices(b"[ -r more.env ] && . more.env").warnings.len(), 1);
 }
 
 #[test]

@@ -18,8 +18,8 @@ type Status struct {
 	Nodes    []struct{ Name, ID, Role string }
 	Rebuild  struct {
 		IsRunning bool `json:"is_running"`
-		// Copied is the progress of the copy, from 0 to 1.
-		Copied float64
+		// Copied is the progress of the copy, from 0 to 1. It is nil in the other stages.
+		Copied *float64
 	}
 	Keyspaces []Keyspace
 }
@@ -84,7 +84,11 @@ func (c *Cluster) IsCopying(ctx context.Context) (bool, error) {
 		status, err = c.statusSince(ctx, start)
 		return err
 	})
-	return err == nil && status.Rebuild.IsRunning && status.Rebuild.Copied < 1, err
+	if err != nil {
+		return false, err
+	}
+	copied := status.Rebuild.Copied
+	return status.Rebuild.IsRunning && copied != nil && *copied < 1, nil
 }
 
 // statusSince returns the status, or an error if it was cached before the given time.

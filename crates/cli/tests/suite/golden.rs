@@ -113,6 +113,12 @@ fn the_encrypted_directory_and_the_backup_of_release_0_2_are_readable() {
     assert_readable("0.2");
 }
 
+#[test]
+#[ignore = "long"]
+fn the_encrypted_directory_and_the_backup_of_release_0_3_are_readable() {
+    assert_readable("0.3");
+}
+
 /// Asserts that the fixture of a release is readable. With `MAKE_GOLDEN=1`, creates the fixture if
 /// it is missing.
 fn assert_readable(release: &str) {

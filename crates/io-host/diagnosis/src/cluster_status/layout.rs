@@ -27,20 +27,25 @@ impl ClusterStatus {
         ShardLayout { group: GroupId(shard.group), complete: voters.clone(), holders: voters }
     }
 
-    /// Returns the members that recovering this shard would abandon, i.e. its voters that do not
-    /// report a voting replica. Returns `None` if the remaining voters still form a quorum.
+    /// Returns the members that recovering this shard would abandon, i.e. its voters and assigned
+    /// nodes that have no voting replica. Returns `None` if the remaining voters still form a quorum.
     pub fn lost_holders(&self, shard: &Shard) -> Option<Vec<u64>> {
         let group = self.configuration(shard.group, &shard.nodes);
         let votes = |id| self.holds(id, shard.group) && !self.is_non_voting(id, shard.group);
         if group.has_quorum(|node| votes(node.0)) {
             return None;
         }
-        // If every replica is damaged, even the best report can list voters that left long ago.
-        let has_left = |id| {
-            self.has_reported(id) && !self.holds(id, shard.group) && !shard.nodes.contains(&id)
+        // A replica that is damaged or has missed a move reports outdated voters, so compare them
+        // with the nodes that the shard is assigned to.
+        let is_lost = |id: u64| {
+            let is_voter = group.voters().contains(&NodeId(id));
+            let is_assigned = shard.nodes.contains(&id);
+            if self.has_reported(id) && !self.holds(id, shard.group) {
+                return is_voter && is_assigned;
+            }
+            (is_voter || is_assigned) && !votes(id)
         };
-        let members = self.members.iter().map(|it| it.id).filter(|id| !has_left(*id));
-        Some(members.filter(|id| group.voters().contains(&NodeId(*id)) && !votes(*id)).collect())
+        Some(self.members.iter().map(|it| it.id).filter(|id| is_lost(*id)).collect())
     }
 }
 
@@ -67,6 +72,6 @@ mod tests {
             status.lost_holders(&shard)
         };
         assert_eq!(lost_holders(&intact), Some(vec![1, 4]));
-        assert_eq!(lost_holders(&damaged), Some(vec![1]));
+        assert_eq!(lost_holders(&damaged), Some(vec![1, 4, 5]));
     }
 }

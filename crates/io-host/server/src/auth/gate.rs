@@ -66,6 +66,11 @@ impl Gate {
         self.authenticator.authenticate(origin, headers)
     }
 
+    /// Waits briefly until a node that has just started can verify tokens.
+    pub(crate) async fn await_token_key(&self) {
+        self.authenticator.first_confirmation().await;
+    }
+
     /// Returns true if this node has seen that authentication is enabled.
     pub(crate) fn requires_users(&self) -> bool {
         self.authenticator.is_enabled()

@@ -36,7 +36,7 @@ impl Lane {
             let waiting = self.host.requests.of(group).into_iter().collect();
             self.expire(now, group, &waiting, out);
         }
-        self.watches.fail(|_| true, NO_TERM, REJECTION, out);
+        self.watches.fail_all(REJECTION, out);
         self.clients.stop(out);
     }
 }

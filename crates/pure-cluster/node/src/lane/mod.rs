@@ -41,7 +41,7 @@ use crate::control::failure_detector::{FailureDetector, on_capacity, on_link};
 use crate::control::membership::readiness::Readiness;
 use crate::control::scheduler::JobScheduler;
 use crate::event::{
-    AccessConfig, Action, Class, Event, Halt, NO_TERM, Note, RequestError, Response, StartStatus,
+    AccessConfig, Action, Class, Event, Halt, Note, RequestError, Response, StartStatus,
 };
 use crate::host::ReplicaHost;
 use crate::host::backlog::share_backlog;
@@ -490,7 +490,7 @@ impl Lane {
         for id in waiting.filter(|id| !Subrequests::is_subrequest(*id)) {
             out.push(Action::Respond { id, served: None, response: Response::Error(STOPPED) });
         }
-        self.watches.fail(|_| true, NO_TERM, STOPPED, out);
+        self.watches.fail_all(STOPPED, out);
         self.clients.stop(out);
         out.push(Action::Halt(why));
     }

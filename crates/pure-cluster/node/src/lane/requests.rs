@@ -18,6 +18,7 @@ use crate::pipeline::router::references;
 use crate::pipeline::subrequests::ChangeOfUsers;
 use crate::pipeline::subrequests::{Continuation, QueuedRequest, Subrequests};
 use crate::pipeline::values;
+use crate::pipeline::watch_table;
 use crate::request::admission::QueuedResponse;
 use crate::request::{Body, MemberChange, Request, StateQuery, cost};
 use alloc::boxed::Box;
@@ -204,10 +205,10 @@ impl Lane {
     /// Runs all queued subrequests. This must follow every call that can add to `subrequests`.
     pub(super) fn run_subrequests(&mut self, now: Time, out: &mut Vec<Action>) {
         while let Some(QueuedRequest { id, request, shard }) = self.subrequests.pop() {
-            let is_local = |shard| {
-                request
-                    .only_node()
-                    .map_or_else(|| self.host.can_serve(shard), |it| it == self.host.own.me)
+            let is_local = |shard| match (request.only_node(), &request.body) {
+                (Some(node), _) => node == self.host.own.me,
+                (None, Body::Poll(_)) => watch_table::polls_locally(&self.host, shard),
+                (None, _) => self.host.can_serve(shard),
             };
             let Some(shard) = shard.filter(|shard| !is_local(*shard)) else {
                 self.on_request(now, id, request, out);

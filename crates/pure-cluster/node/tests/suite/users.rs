@@ -810,6 +810,19 @@ fn a_removed_member_never_receives_the_current_signing_key() {
     }
 }
 
+#[test]
+fn a_member_that_is_cut_off_stops_trusting_the_signing_key() {
+    let mut cluster = secured();
+    let is_trusted = |it: &Cluster, at| it.key_trusted.get(&at) > Some(&it.now);
+    cluster.run(|it| is_trusted(it, 2));
+    cluster.cut = Some(2);
+    let until = cluster.now + Duration::from_secs(5);
+    cluster.run(|it| it.now >= until && is_trusted(it, 0));
+    assert!(!is_trusted(&cluster, 2));
+    cluster.cut = None;
+    cluster.run(|it| is_trusted(it, 2));
+}
+
 /// Regression test: the disk of a lost member could still sign tokens for the recovered cluster.
 #[test]
 fn a_quorum_recovery_discards_the_signing_key() {

@@ -360,18 +360,22 @@ fn a_watch_that_is_closed_before_its_events_leaves_no_timer() {
 /// the changes that it had missed as if they were new.
 #[test]
 fn a_new_watch_on_a_restarted_member_starts_at_the_current_revision() {
-    let mut cluster = Cluster::started(crate::harness::options);
-    cluster.run(Cluster::led);
-    put_at(&mut cluster, "k");
-    cluster.kill(2);
-    let until = cluster.now + std::time::Duration::from_secs(3);
-    cluster.run(|it| it.now >= until);
-    let current = put_at(&mut cluster, "k");
+    // With a stalled disk, the replica cannot catch up, so the watch has to be relayed.
+    for is_stalled in [false, true] {
+        let mut cluster = Cluster::started(crate::harness::options);
+        cluster.run(Cluster::led);
+        put_at(&mut cluster, "k");
+        cluster.kill(2);
+        let until = cluster.now + std::time::Duration::from_secs(3);
+        cluster.run(|it| it.now >= until);
+        let current = put_at(&mut cluster, "k");
 
-    cluster.start(2);
-    let watch = |key| Event::Watch { key: WatchKey(key), open: open(one("k"), None, PLENTY) };
-    cluster.turn(2, [watch(1), watch(2), Event::Unwatch { key: WatchKey(2) }]);
-    cluster.run(|it| !it.watched.is_empty());
-    let opened = WatchEvent::Opened { revision: Revision(current) };
-    assert_eq!(cluster.watched, [(WatchKey(1), opened)]);
+        cluster.start(2);
+        cluster.stalled.extend(is_stalled.then_some(2));
+        let watch = |key| Event::Watch { key: WatchKey(key), open: open(one("k"), None, PLENTY) };
+        cluster.turn(2, [watch(1), watch(2), Event::Unwatch { key: WatchKey(2) }]);
+        cluster.run(|it| !it.watched.is_empty());
+        let opened = WatchEvent::Opened { revision: Revision(current) };
+        assert_eq!(cluster.watched, [(WatchKey(1), opened)]);
+    }
 }

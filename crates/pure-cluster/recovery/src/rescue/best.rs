@@ -162,8 +162,14 @@ impl BestCopies {
         };
         let has_switched = new_shards.iter().any(|it| has_reached(it, ShardPhase::Open));
         let is_complete = new_shards.iter().all(|it| has_reached(it, ShardPhase::Filled));
-        // An old shard has all of its writes only if its log is readable up to the seal.
-        let has_copy = |it: &Shard| has_reached(&it.group, ShardPhase::Sealed);
+        // An old shard has all of its writes only if its log is readable up to the seal. A
+        // shard that had lost its quorum was never sealed.
+        let has_copy = |it: &Shard| {
+            if rebuild.plan.lost.iter().any(|lost| lost.group == it.group) {
+                return self.groups.get(&it.group).is_some_and(GroupCopy::has_state);
+            }
+            has_reached(&it.group, ShardPhase::Sealed)
+        };
         let old = metadata.keyspaces().get(rebuild.keyspace());
         let has_old_shards = old.is_some_and(|it| it.shards.iter().all(has_copy));
         // A complete but stale keyspace is better than one with missing shards.

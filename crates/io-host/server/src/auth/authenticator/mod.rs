@@ -39,6 +39,11 @@ const TOKEN_BYTES_MAX: usize = 8 << 10;
 /// been corrected. Such a token is rejected, because it would stay valid for too long.
 const ISSUED_AHEAD_SECONDS_MAX: u64 = 60;
 
+/// How long after startup a connection may be held back until the secret is confirmed, and how often
+/// that is checked.
+const STARTUP_WAIT: Duration = Duration::from_secs(5);
+const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
 /// Issues tokens and identifies callers. Shared by all connections.
 pub(crate) struct Authenticator {
     cluster: ClusterId,
@@ -53,6 +58,7 @@ pub(crate) struct Authenticator {
     state: RwLock<AuthState>,
     /// The time until which the cluster's secret is known to be current, in milliseconds of uptime.
     confirmed_until_ms: AtomicU64,
+    started: Time,
     changed: Notify,
     /// The protection level that the lane enforces while authentication is disabled, or `None` if
     /// it is not known yet.
@@ -128,6 +134,7 @@ impl Authenticator {
             ttl,
             state: RwLock::default(),
             confirmed_until_ms: AtomicU64::new(0),
+            started: clock::now(),
             changed: Notify::new(),
             protection: watch::Sender::new(None),
         })
@@ -158,6 +165,18 @@ impl Authenticator {
     /// Records that the installed settings can be trusted until the given time.
     pub(crate) fn confirm(&self, until: Time) {
         self.confirmed_until_ms.store(until.0 / 1_000_000, Ordering::Release);
+    }
+
+    /// Waits until the secret has been confirmed for the first time, if tokens depend on it. Gives up
+    /// [`STARTUP_WAIT`] after startup, so that a node without a quorum can still be diagnosed.
+    pub(in crate::auth) async fn first_confirmation(&self) {
+        while self.keys.is_none()
+            && self.is_enabled()
+            && self.confirmed_until_ms.load(Ordering::Acquire) == 0
+            && clock::now().since(self.started) < STARTUP_WAIT
+        {
+            tokio::time::sleep(STARTUP_POLL_INTERVAL).await;
+        }
     }
 
     /// Installs a new protection level from the lane.

@@ -519,8 +519,17 @@ impl WatchTable {
         self.fail(&is_gone, term, BadRequest::NoSuchKeyspace.into(), out);
     }
 
+    /// Terminates all watches, including the deferred ones.
+    pub(crate) fn fail_all(&mut self, why: RequestError, out: &mut Vec<Action>) {
+        self.fail(|_| true, NO_TERM, why, out);
+        self.awaited.clear();
+        for key in core::mem::take(&mut self.deferred).into_keys() {
+            out.push(Action::Watch { key, term: NO_TERM, event: WatchEvent::Error(why) });
+        }
+    }
+
     /// Terminates the watches on all matching groups.
-    pub(crate) fn fail(
+    fn fail(
         &mut self,
         is_gone: impl Fn(GroupId) -> bool,
         term: u64,
@@ -677,6 +686,14 @@ fn service_of(host: &ReplicaHost, keyspace: KeyspaceId) -> Option<ServiceKind> {
 fn is_catching_up(host: &ReplicaHost, group: GroupId) -> bool {
     let shown = host.groups.shown(group).unwrap_or_default();
     host.groups.get(group).is_some_and(|it| it.is_starting() || it.machine().applied() < shown)
+}
+
+/// Returns true if a relay should poll this node's own replica. A replica that is catching up is only
+/// used if the group has no other voter.
+pub(crate) fn polls_locally(host: &ReplicaHost, group: GroupId) -> bool {
+    let is_alone = |it: &Replica| it.log.members().voters() == [host.own.me];
+    host.can_serve(group)
+        && (!is_catching_up(host, group) || host.groups.get(group).is_some_and(is_alone))
 }
 
 /// Returns true if this node has no replica that keeps up with the group, so that neither new nor

@@ -10,10 +10,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// The published releases that changed a format, oldest first.
-const PUBLISHED: &[&str] = &["0.1", "0.2"];
+const PUBLISHED: &[&str] = &["0.1", "0.2", "0.3"];
 
 /// The next release, if it changes a format.
-const COMING: Option<&str> = Some("0.3");
+const COMING: Option<&str> = None;
 
 /// Returns the releases whose formats this build must be able to read.
 pub(crate) fn releases() -> impl Iterator<Item = &'static str> {

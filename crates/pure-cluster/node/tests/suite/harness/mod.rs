@@ -122,6 +122,8 @@ pub(crate) struct Cluster {
     pub(crate) served: BTreeMap<RequestId, event::Served>,
     pub(crate) watched: Vec<(WatchKey, WatchEvent)>,
     pub(crate) outputs: BTreeMap<event::ConnectionId, VecDeque<event::ClientOutput>>,
+    /// The time until which each node may verify new login tokens.
+    pub(crate) key_trusted: BTreeMap<usize, Time>,
     pub(crate) disks_work: bool,
     /// The disk fault injector. A test that sets it must check `halts`.
     pub(crate) sick: Option<DiskFaultInjector>,
@@ -248,6 +250,7 @@ impl Cluster {
             served: BTreeMap::new(),
             watched: Vec::new(),
             outputs: BTreeMap::new(),
+            key_trusted: BTreeMap::new(),
             disks_work: true,
             pauses_job_at: None,
             paused_job: None,
@@ -473,7 +476,8 @@ impl Cluster {
                     assert_ne!(node, me, "nobody finds itself silent");
                 }
                 Action::Note(note) => self.notes.push((at, note)),
-                Action::Identity(_) | Action::IdentityConfirmed { .. } | Action::Protection(_) => {}
+                Action::IdentityConfirmed { until } => _ = self.key_trusted.insert(at, until),
+                Action::Identity(_) | Action::Protection(_) => {}
             }
         }
         if let Some(joining) = rejoin {

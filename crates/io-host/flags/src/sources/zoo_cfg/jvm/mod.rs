@@ -159,21 +159,25 @@ impl Launch<'_> {
     fn reject_unused_shell_files(&self, file: &Path, keys: &Keys, notices: &mut Notices) {
         for path in self.shell_files(file).into_iter().filter(|it| it.is_file()) {
             let name = path.to_string_lossy();
-            let text = match std::fs::read(&path) {
-                Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+            let words = match std::fs::read(&path) {
+                Ok(bytes) => shell_words(&String::from_utf8_lossy(&bytes)),
                 Err(error) => {
                     let why = format!("cannot check this file for security settings: {error}");
                     notices.reject(name, &why, "make it readable, or delete it");
                     continue;
                 }
             };
-            for (key, value) in shell_properties(&text) {
-                let matters = requires_login(&key, &value) || table::is_binding(&key, &value);
+            for (key, value) in shell_properties(&words) {
+                let matters = if LOGIN_SWITCHES.contains(&key.as_str()) {
+                    requires_login(&key, &value)
+                } else {
+                    table::is_binding(&key, &value)
+                };
                 if matters && !keys.contains_key(&key) {
                     notices.reject(format!("{key} in {name}"), NOT_PASSED, MOVE_TO_FILE);
                 }
             }
-            if shell_words(&text).any(|word| [".", "source"].contains(&word)) {
+            if words.iter().any(|it| it == "." || it == "source") {
                 let why = "this file sources another one, which Trimaran cannot check";
                 notices.warn(name, why, "move any ZooKeeper properties in that file to zoo.cfg");
             }
@@ -217,17 +221,19 @@ fn requires_login(key: &str, value: &str) -> bool {
     LOGIN_SWITCHES.contains(&key) && !value.eq_ignore_ascii_case("false")
 }
 
-/// Returns the words in a shell file, except for comments and the options of clients.
-fn shell_words(text: &str) -> impl Iterator<Item = &str> {
-    let is_for_clients = |word: &str| word.starts_with("CLIENT_JVMFLAGS=");
-    text.lines().flat_map(move |line| {
-        line.split_whitespace().take_while(move |it| !it.starts_with('#') && !is_for_clients(it))
-    })
+/// Returns the words in a shell file, except for comments and the options of clients. If the quotes
+/// cannot be parsed, returns every word, so that no setting is missed.
+fn shell_words(text: &str) -> Vec<String> {
+    let mut words =
+        shlex::split(text).unwrap_or_else(|| text.split_whitespace().map(Into::into).collect());
+    words.retain(|it| !it.starts_with("CLIENT_JVMFLAGS="));
+    words
 }
 
-/// Returns the ZooKeeper properties that a shell file mentions.
-fn shell_properties(text: &str) -> impl Iterator<Item = (String, String)> {
-    let options = shell_words(text).filter_map(|word| word.get(word.find("-D")?..));
+/// Returns the ZooKeeper properties that the words of a shell file mention.
+fn shell_properties(words: &[String]) -> impl Iterator<Item = (String, String)> {
+    let options = words.iter().flat_map(|it| it.split_whitespace());
+    let options = options.filter_map(|it| it.get(it.find("-D")?..));
     options.filter_map(property).filter(|(key, _)| !key.starts_with('-'))
 }
 

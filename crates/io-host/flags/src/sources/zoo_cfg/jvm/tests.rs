@@ -76,7 +76,11 @@ fn a_login_switch_in_a_shell_file_that_the_script_ignored_is_rejected() {
     for other in ["F=-Dzookeeper.clientPortAddress=127.0.0.1", "F=-Dzookeeper.audit.enable=true"] {
         assert!(notices(other.as_bytes()).check().is_err(), "{other}");
     }
-    for harmless in [format!("# F={LOGIN}"), format!("export CLIENT_JVMFLAGS={LOGIN}")] {
+    for harmless in [
+        format!("# F={LOGIN}"),
+        format!("export CLIENT_JVMFLAGS=\"-Xmx1g\n  {LOGIN}\""),
+        format!("F={}", LOGIN.replace("true", "false")),
+    ] {
         assert_eq!(notices(harmless.as_bytes()).check(), Ok(()), "{harmless}");
     }
     assert_eq!(notices(b"[ -r more.env ] && . more.env").warnings.len(), 1);

@@ -94,21 +94,26 @@ async fn demo(home: &ClusterDir) -> Result<(), Failure> {
     ))
 }
 
-/// Returns the endpoints of the default dev cluster's running nodes, if the node at the default
-/// endpoint is down or paused.
+/// The address that a client command uses if it has no `--endpoints`.
+const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
+
+/// Returns the endpoints of the default dev cluster's running nodes, if nothing responds at the
+/// default endpoint.
 ///
 /// Without this fallback, a client command that has no `--endpoints` would fail even though the
 /// cluster is available.
 pub(crate) fn surviving_endpoints() -> Option<String> {
-    const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
     let state = ClusterDir::new(None).ok()?.load().ok()??;
-    let owner = state.nodes.iter().find(|it| it.node.client() == DEFAULT_ENDPOINT)?;
     let running = actions::running(&state);
-    if running.is_empty() || running.contains(&owner.node) {
-        return None;
-    }
-    // If the node is down, an unrelated server may be listening on its port.
-    let is_taken =
-        owner.alive().is_none() && std::net::TcpStream::connect(DEFAULT_ENDPOINT).is_ok();
-    (!is_taken).then(|| cluster::plan::endpoints(&running))
+    let is_needed = !running.is_empty()
+        && running.iter().all(|node| node.client() != DEFAULT_ENDPOINT)
+        && !has_unrelated_server(&state);
+    is_needed.then(|| cluster::plan::endpoints(&running))
+}
+
+/// Returns true if a server outside this cluster is listening on the default endpoint.
+fn has_unrelated_server(state: &cluster::state::DevState) -> bool {
+    let mut alive = state.nodes.iter().filter(|it| it.alive().is_some());
+    alive.all(|it| it.node.client() != DEFAULT_ENDPOINT)
+        && std::net::TcpStream::connect(DEFAULT_ENDPOINT).is_ok()
 }

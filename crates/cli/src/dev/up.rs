@@ -5,10 +5,10 @@ use super::cluster::faults::Faults;
 use super::cluster::state::{ClusterDir, DevMember, DevState};
 use super::cluster::{plan, ports, ready, spawn};
 use super::prompt;
-use super::{banner, page, stop};
+use super::{DEFAULT_ENDPOINT, banner, page, stop};
 use crate::failure::Failure;
 use crate::os::process::Process;
-use crate::output::write;
+use crate::output::{note, write};
 use config::ProtocolKind;
 use diagnosis::size::counted;
 use std::fs::File;
@@ -33,6 +33,12 @@ pub(super) fn run(args: &DevArgs, home: &ClusterDir, runtime: &Runtime) -> Resul
             let text = banner::ready(home, &state, leader.as_ref(), begun.elapsed(), args.detach);
             // A closed stdout must not stop the cluster.
             let _ = write(text);
+            if args.ports.is_some() && super::has_unrelated_server(&state) {
+                note!(
+                    "Warning: another server is listening on {DEFAULT_ENDPOINT}. Client commands will \
+                     use that server until you export ETCDCTL_ENDPOINTS as shown above."
+                );
+            }
             Ok(())
         })
         // Do not leave a partly started cluster running.
@@ -58,6 +64,7 @@ fn planned(args: &DevArgs, home: &ClusterDir) -> Result<DevState, Failure> {
         return Err(home.running());
     }
     known.iter().for_each(stop::page);
+    known.iter().for_each(|known| warn_of_dropped_flags(args, known));
     let kept = known.as_ref().and_then(DevState::protocol).map(ToString::to_string);
     check_protocol(args, home, known.as_ref().map(|_| kept.as_deref().unwrap_or("raft")))?;
     let protocol = args.protocol.clone().or(kept);
@@ -117,6 +124,17 @@ fn planned(args: &DevArgs, home: &ClusterDir) -> Result<DevState, Failure> {
         page: None,
         nodes,
     })
+}
+
+/// Warns about the server flags that the previous run had and this one does not. The protocol is
+/// kept automatically.
+fn warn_of_dropped_flags(args: &DevArgs, known: &DevState) {
+    for flag in &known.more {
+        let name = flag.split('=').next();
+        if name != Some("protocol") && args.more.iter().all(|it| it.split('=').next() != name) {
+            note!("Warning: the last run used `--with {flag}`, but this one does not.");
+        }
+    }
 }
 
 /// Rejects a protocol that is unknown or differs from the existing cluster's. The nodes would also

@@ -98,7 +98,7 @@ pub(crate) fn check_free(nodes: &[DevNode]) -> Result<(), Failure> {
                 return Err(Failure::error(format!(
                     "port {port}, which {} needs for {what}, is in use: {error}\n  \
                      try: stop the process that uses the port (see `lsof -i :{port}`), or \
-                     start a new cluster with `--ports auto`",
+                     start a new cluster with `--ports auto` (an existing cluster keeps its ports)",
                     node.name
                 )));
             }

@@ -23,8 +23,9 @@ pub(crate) async fn wait(
         members.iter().map(|member| Probe::new(&member.node, TIMEOUT)).collect();
     for (member, probe) in members.iter().zip(&probes) {
         while !probe.is_ready().await && !probe.is_rejected().await {
-            if member.alive().is_none() {
-                return Err(failure(home, member, "exited"));
+            // This member may be waiting for one that has exited.
+            if let Some(exited) = members.iter().find(|it| it.alive().is_none()) {
+                return Err(failure(home, exited, "exited"));
             }
             if Instant::now() >= until {
                 let what = format!("was not ready within {} s", LIMIT.as_secs());

@@ -182,7 +182,8 @@ fn call_with_require_leader_waits_for_an_election() {
         let writing = send(&mut client, head, frame(&put("k", "v"))).await;
         // This call is sent after the put, so its response proves that the put has started.
         let head = request(WATCH).body(()).unwrap();
-        let watching = send(&mut client, head, frame(&create("k"))).await;
+        // Without a start revision, the watch would wait for the election too.
+        let watching = send(&mut client, head, frame(&crate::one::create("k", 1))).await;
         let mut told = watching.await.unwrap().into_body();
         let created: wire::WatchResponse = next(&mut told, &mut BytesMut::new()).await;
         (writing, created)

@@ -15,7 +15,7 @@ use wire::compare::{CompareResult, CompareTarget, TargetUnion};
 use wire::request_op::Request;
 use wire::watch_request::RequestUnion;
 
-fn create(key: &str, start_revision: i64) -> wire::WatchRequest {
+pub(crate) fn create(key: &str, start_revision: i64) -> wire::WatchRequest {
     let key = key.to_owned().into();
     let create = wire::WatchCreateRequest { key, start_revision, ..Default::default() };
     wire::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }

@@ -54,12 +54,17 @@ fn damage(disk: &mut MemoryDisk, key: &str) {
 
 /// Corrupts the first log record that contains these bytes.
 pub(crate) fn damage_record(disk: &mut MemoryDisk, bytes: &[u8]) {
-    let position = |content: &[u8]| content.windows(bytes.len()).position(|it| it == bytes);
-    let segments = disk.contents().filter(|(file, _)| file.starts_with("wal-"));
-    let mut found =
-        segments.filter_map(|(file, content)| Some((file.to_owned(), position(content)?)));
-    let (file, offset) = found.next().expect("the bytes are in the log");
-    drop(found);
+    damage_occurrence(disk, bytes, 0);
+}
+
+/// Corrupts an occurrence of these bytes in the log, counting from zero.
+fn damage_occurrence(disk: &mut MemoryDisk, bytes: &[u8], number: usize) {
+    let mut found = Vec::new();
+    for (file, content) in disk.contents().filter(|(file, _)| file.starts_with("wal-")) {
+        let matches = content.windows(bytes.len()).enumerate().filter(|(_, it)| *it == bytes);
+        found.extend(matches.map(|(offset, _)| (file.to_owned(), offset)));
+    }
+    let (file, offset) = found.into_iter().nth(number).expect("the bytes are in the log");
     assert!(disk.rot(&file, offset as u64, 1));
 }
 
@@ -239,11 +244,13 @@ fn a_rescue_keeps_the_new_shards_if_only_the_entry_for_the_switch_is_lost() {
     let (mut alone, _) = rescued(&mut cluster, &[0]);
     all_is_there(&mut alone, 0, 20);
 
-    // If a new shard is damaged too, the complete old shards are used, and the report says so.
-    for _ in 0..2 {
-        damage_record(&mut cluster.disks[0], keys[0].as_bytes());
-    }
+    // If a new shard is damaged too, the complete old shards are used, and the report says so. The
+    // key appears first in the log of an old shard, and then in that of a new one.
+    damage_occurrence(&mut cluster.disks[0], keys[0].as_bytes(), 1);
     assert_eq!(plan(&cluster.disks[..1]).unknown_groups.len(), 3);
+    // If the old shards are incomplete as well, the new ones have more of the recent writes.
+    damage_record(&mut cluster.disks[0], keys[0].as_bytes());
+    assert_eq!(plan(&cluster.disks[..1]).unknown_groups, []);
 }
 
 /// Regression test: the shard was reported as kept, although it was missing keys of any age.

@@ -214,7 +214,7 @@ fn a_new_watch_on_a_voter_without_space_to_catch_up_starts_at_the_current_revisi
         wait(&mut cluster, Duration::from_millis(50));
     }
     wait(&mut cluster, MOMENT);
-    assert!(!has_rejected(&cluster, 2));
+    assert_eq!(cluster.status(2).state.revision, current, "the replica has caught up");
     assert_eq!(cluster.watched.len(), 298);
     let opened = WatchEvent::Opened { revision: current };
     assert_eq!(cluster.watched.iter().find(|(_, event)| *event != opened), None);

@@ -688,6 +688,8 @@ fn a_node_whose_own_log_has_no_users_serves_weak_reads_without_a_majority() {
     (0..3).for_each(|at| cluster.kill(at));
     cluster.start(0);
     watch(&mut cluster, 0, 1, &Caller::Anonymous);
+    // Like a weak read, the watch first waits for a leader to appear.
+    cluster.run(|it| !it.watched.is_empty());
     assert!(matches!(cluster.watched[..], [(_, WatchEvent::Opened { .. })]));
     assert!(is_done(&cluster.execute(0, get("a1", Consistency::EVENTUAL))));
 }

@@ -59,8 +59,8 @@ const CHECKS_PER_TURN: usize = WATCHES_MAX / 8;
 pub(crate) struct WatchTable {
     all: BTreeMap<WatchKey, WatchEntry>,
     relays: Relays,
-    /// The watches that are waiting for a replica to catch up, each with its deadline.
-    deferred: BTreeMap<WatchKey, (WatchOpen, Time)>,
+    /// The watches that are waiting for a replica to catch up.
+    deferred: BTreeMap<WatchKey, NewWatch>,
     /// The groups that they are waiting for, each with the earliest of its deadlines.
     awaited: BTreeMap<GroupId, Time>,
     /// The local replicas that may have watches or pending polls from other nodes.
@@ -92,6 +92,14 @@ struct WatchEntry {
     purpose: RequestPurpose,
 }
 
+/// A watch that has not been opened yet.
+#[derive(Debug)]
+struct NewWatch {
+    open: WatchOpen,
+    /// The time until which it may wait for the local replica to catch up.
+    deadline: Time,
+}
+
 /// The source of a watch's events.
 enum Source<'a> {
     Local(&'a mut Watches),
@@ -109,7 +117,7 @@ impl WatchTable {
         open: WatchOpen,
         out: &mut Vec<Action>,
     ) {
-        let watch = (open, now + host.election_timeout());
+        let watch = NewWatch { open, deadline: now + host.election_timeout() };
         if let Err(why) = self.try_open(host, authorizer, now, key, watch, out) {
             out.push(Action::Watch { key, term: 1, event: WatchEvent::Error(why) });
         }
@@ -122,7 +130,7 @@ impl WatchTable {
         authorizer: &mut Authorizer,
         now: Time,
         key: WatchKey,
-        (open, deadline): (WatchOpen, Time),
+        NewWatch { open, deadline }: NewWatch,
         out: &mut Vec<Action>,
     ) -> Result<(), RequestError> {
         if !users_are_trusted(host) {
@@ -170,7 +178,7 @@ impl WatchTable {
         if must_wait && now < deadline {
             let earliest = self.awaited.entry(group).or_insert(deadline);
             *earliest = deadline.min(*earliest);
-            self.deferred.insert(key, (open, deadline));
+            self.deferred.insert(key, NewWatch { open, deadline });
             return Ok(());
         }
         self.open_locally(host, now, key, open, entry, out)
@@ -242,7 +250,7 @@ impl WatchTable {
             Some(Source::Local(watches)) => watches.credit(key, batches),
             Some(Source::Relayed(relay)) => relay.credit(key, batches),
             None => {
-                if let Some((open, _)) = self.deferred.get_mut(&key) {
+                if let Some(NewWatch { open, .. }) = self.deferred.get_mut(&key) {
                     open.credit = open.credit.saturating_add(batches);
                 }
             }

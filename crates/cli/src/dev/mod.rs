@@ -108,6 +108,12 @@ pub(crate) fn surviving_endpoints() -> Option<String> {
     let is_needed = !running.is_empty()
         && running.iter().all(|node| node.client() != DEFAULT_ENDPOINT)
         && !has_unrelated_server(&state);
+    // The user may have meant another server, which is down right now.
+    if is_needed && state.nodes.iter().all(|it| it.node.client() != DEFAULT_ENDPOINT) {
+        crate::output::note!(
+            "Using the dev cluster, since nothing is listening on {DEFAULT_ENDPOINT}."
+        );
+    }
     is_needed.then(|| cluster::plan::endpoints(&running))
 }
 

@@ -33,7 +33,7 @@ pub(super) fn run(args: &DevArgs, home: &ClusterDir, runtime: &Runtime) -> Resul
             let text = banner::ready(home, &state, leader.as_ref(), begun.elapsed(), args.detach);
             // A closed stdout must not stop the cluster.
             let _ = write(text);
-            if args.ports.is_some() && super::has_unrelated_server(&state) {
+            if args.dir.is_none() && super::has_unrelated_server(&state) {
                 note!(
                     "Warning: another server is listening on {DEFAULT_ENDPOINT}. Client commands will \
                      use that server until you export ETCDCTL_ENDPOINTS as shown above."

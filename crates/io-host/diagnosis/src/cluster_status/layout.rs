@@ -43,7 +43,8 @@ impl ClusterStatus {
             if self.has_reported(id) && !self.holds(id, shard.group) {
                 return is_voter && is_assigned;
             }
-            (is_voter || is_assigned) && !votes(id)
+            // The target of a move may never have had a vote.
+            (is_voter || is_assigned && !shard.moving) && !votes(id)
         };
         Some(self.members.iter().map(|it| it.id).filter(|id| is_lost(*id)).collect())
     }

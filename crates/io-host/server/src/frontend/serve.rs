@@ -253,7 +253,9 @@ async fn serve_connection(
         if stream.slot.is_some() {
             // gRPC clients use their other connections until this handshake completes. They would
             // not retry a write whose token was rejected.
-            shared.dispatcher.gate.await_token_key().await;
+            if !endpoint.is_administrative {
+                shared.dispatcher.gate.await_token_key().await;
+            }
             return http2(stream, from, client, shared).await;
         }
         warn!(%from, "rejected client connection: too many connections; raise the open file limit");

@@ -374,7 +374,9 @@ fn a_new_watch_on_a_restarted_member_starts_at_the_current_revision() {
         cluster.stalled.extend(is_stalled.then_some(2));
         let watch = |key| Event::Watch { key: WatchKey(key), open: open(one("k"), None, PLENTY) };
         cluster.turn(2, [watch(1), watch(2), Event::Unwatch { key: WatchKey(2) }]);
-        cluster.run(|it| !it.watched.is_empty());
+        // This is before the node notices the stall, which would also make it poll a peer.
+        let until = cluster.now + std::time::Duration::from_secs(1);
+        cluster.run(|it| it.now >= until);
         let opened = WatchEvent::Opened { revision: Revision(current) };
         assert_eq!(cluster.watched, [(WatchKey(1), opened)]);
     }

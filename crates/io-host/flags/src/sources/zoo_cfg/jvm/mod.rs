@@ -224,8 +224,10 @@ fn requires_login(key: &str, value: &str) -> bool {
 /// Returns the words in a shell file, except for comments and the options of clients. If the quotes
 /// cannot be parsed, returns every word, so that no setting is missed.
 fn shell_words(text: &str) -> Vec<String> {
+    // The lexer does not know that a semicolon ends a word.
+    let text = text.replace(';', " ; ");
     let mut words =
-        shlex::split(text).unwrap_or_else(|| text.split_whitespace().map(Into::into).collect());
+        shlex::split(&text).unwrap_or_else(|| text.split_whitespace().map(Into::into).collect());
     words.retain(|it| !it.starts_with("CLIENT_JVMFLAGS="));
     words
 }

@@ -184,7 +184,7 @@ mod portable {
 
     fn list(which: ProcessesToUpdate<'_>, fields: ProcessRefreshKind) -> Vec<ProcessInfo> {
         // Start afresh each time. On macOS, sysinfo only reads the state of a process that is new to it.
-        let mut system = System::new();
+        let Ok(mut system) = System::new() else { return Vec::new() };
         system.refresh_processes_specifics(which, false, fields);
         system.processes().values().map(describe).collect()
     }

@@ -76,7 +76,7 @@ mod portable {
     use sysinfo::{MemoryRefreshKind, System};
 
     pub(crate) fn memory_limit() -> Option<u64> {
-        let mut system = System::new();
+        let mut system = System::new().ok()?;
         system.refresh_memory_specifics(MemoryRefreshKind::nothing().with_ram());
         Some(system.total_memory()).filter(|bytes| *bytes > 0)
     }

@@ -108,7 +108,7 @@ mod portable {
     pub(crate) fn usage() -> Usage {
         let pid = Pid::from_u32(std::process::id());
         let fields = ProcessRefreshKind::nothing().without_tasks().with_memory().with_cpu();
-        let mut system = System::new();
+        let Ok(mut system) = System::new() else { return Usage::default() };
         system.refresh_processes_specifics(ProcessesToUpdate::Some(&[pid]), false, fields);
         system.process(pid).map_or_else(Usage::default, |process| Usage {
             memory: process.memory(),

@@ -30,8 +30,9 @@ SCRIPT = [
     ("get /cli/secret", "Insufficient permission : /cli/secret"),
     ("addauth digest user:password", ""),
     ("whoami", "digest: user"),
-    ("setAcl /cli/secret world:anyone:r", ""),
-    ("getAcl /cli/secret", "'world,'anyone\n: r\n"),
+    # Setting a quota requires the ADMIN permission on every znode in the subtree.
+    ("setAcl /cli/secret world:anyone:ra", ""),
+    ("getAcl /cli/secret", "'world,'anyone\n: ra\n"),
     ("setquota -n 10 /cli", ""),
     ("listquota /cli", "Output stat for /cli count=5,"),
     ("delquota /cli", ""),

@@ -308,8 +308,11 @@ fn a_recovery_that_does_not_fit_removes_no_member() {
     disks.resize(&holders[2], disks.used(&holders[2]) + 20 * MIB);
     holders[..2].iter().for_each(|it| drop(disks.cluster.dev(&["kill", it]).ok()));
     let recover = format!("recover shards o --remove {} --yes", holders[..2].join(","));
-    wait_until("the loss is detected", || {
-        disks.cli("recover shards o --dry-run").out.contains("will be removed permanently")
+    // A node with ample space only measures its disk once per election timeout, so the failures
+    // can be detected before the smaller disk is.
+    wait_until("the dry run detects the loss and the lack of space", || {
+        let dry_run = disks.cli("recover shards o --dry-run");
+        dry_run.out.contains("will be removed permanently") && dry_run.err.contains("MB of disk")
     });
     assert_rejected_with_figures(&disks.cli(&recover), "disk");
     assert_eq!(disks.cli("ctl member list").ok().lines().count(), 5);

@@ -4,11 +4,14 @@
 use crate::harness::{Cluster, plain, revision};
 use crate::keyspaces::{all_is_there, create, is_done, put, rescued, wanted};
 use crate::scaling::{metadata, wait};
+use base::Index;
+use base::codec::Codec;
 use journal::disk::{Disk, DiskOp};
 use journal::memory::MemoryDisk;
 use metadata::keyspace::KeyspaceChange;
-use metadata::rebuild::{RebuildKind, RebuildPlan, RebuildUpdate};
+use metadata::rebuild::{CancelReason, RebuildKind, RebuildPlan, RebuildUpdate};
 use metadata::state::change::Change;
+use model::machine::rebuild::{RebuildAction, RebuildStep, ShardPhase};
 use node::event::{Body, Response};
 use recovery::rescue::{self, CopySummary, RescueError, RescuePlan, Survivor};
 use std::time::Duration;
@@ -59,13 +62,19 @@ pub(crate) fn damage_record(disk: &mut MemoryDisk, bytes: &[u8]) {
 
 /// Corrupts an occurrence of these bytes in the log, counting from zero.
 fn damage_occurrence(disk: &mut MemoryDisk, bytes: &[u8], number: usize) {
+    let found = occurrences(disk, bytes).into_iter().nth(number);
+    let (file, offset) = found.expect("the bytes are in the log");
+    assert!(disk.rot(&file, offset as u64, 1));
+}
+
+/// Returns the file and offset of each occurrence of these bytes in the log.
+fn occurrences(disk: &MemoryDisk, bytes: &[u8]) -> Vec<(String, usize)> {
     let mut found = Vec::new();
     for (file, content) in disk.contents().filter(|(file, _)| file.starts_with("wal-")) {
         let matches = content.windows(bytes.len()).enumerate().filter(|(_, it)| *it == bytes);
         found.extend(matches.map(|(offset, _)| (file.to_owned(), offset)));
     }
-    let (file, offset) = found.into_iter().nth(number).expect("the bytes are in the log");
-    assert!(disk.rot(&file, offset as u64, 1));
+    found
 }
 
 /// Copies the log of `from` into `to` as a quarantined log.
@@ -217,6 +226,13 @@ fn begin_resharding(cluster: &mut Cluster, keys: &[String]) {
     assert!(matches!(response, Response::Keyspaces(_)), "{response:?}");
 }
 
+/// Returns the log entry that moves a shard into `phase`.
+fn encode_step(rebuild: Index, phase: ShardPhase) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    RebuildStep { rebuild, action: RebuildAction::Enter(phase) }.put(&mut bytes);
+    bytes
+}
+
 /// Returns the keyspace of each shard that a rescue from this disk reports as kept.
 fn kept_shards(disk: &MemoryDisk) -> Vec<String> {
     rescue::choose(&[look(disk)]).unwrap().shards.into_iter().map(|it| it.keyspace).collect()
@@ -251,6 +267,54 @@ fn a_rescue_keeps_the_new_shards_if_only_the_entry_for_the_switch_is_lost() {
     // If the old shards are incomplete as well, the new ones have more of the recent writes.
     damage_record(&mut cluster.disks[0], keys[0].as_bytes());
     assert_eq!(plan(&cluster.disks[..1]).unknown_groups, []);
+}
+
+/// Regression test: the complete new shards were dropped without any mention in the report, and the
+/// damaged old ones were used instead.
+#[test]
+fn a_rescue_replaces_damaged_old_shards_with_complete_new_ones_that_never_opened() {
+    let mut cluster = Cluster::new();
+    let keys: Vec<_> = (0..10).map(|number| format!("customer-{number}/name")).collect();
+    begin_resharding(&mut cluster, &keys);
+    cluster.run(|it| !metadata(it).rebuilds().newest().unwrap().is_running());
+    wait(&mut cluster, Duration::from_secs(1));
+
+    let rebuild = metadata(&cluster).rebuilds().newest().unwrap().clone();
+    let switch = Change::UpdateRebuild(rebuild.id, RebuildUpdate::Switch(rebuild.highest_revision));
+    let open = encode_step(rebuild.id, ShardPhase::Open);
+    cluster.kill(0);
+    damage_record(&mut cluster.disks[0], &switch.encode());
+    while !occurrences(&cluster.disks[0], &open).is_empty() {
+        damage_record(&mut cluster.disks[0], &open);
+    }
+    assert_eq!(kept_shards(&cluster.disks[0]), ["default", "orders", "orders"]);
+
+    damage_record(&mut cluster.disks[0], keys[0].as_bytes());
+    assert_eq!(kept_shards(&cluster.disks[0]), ["default", "orders", "orders", "orders"]);
+    let (mut alone, _) = rescued(&mut cluster, &[0]);
+    all_is_there(&mut alone, 0, 10);
+}
+
+#[test]
+fn a_rescue_does_not_use_the_complete_new_shards_of_a_cancelled_resharding() {
+    let mut cluster = Cluster::new();
+    let keys: Vec<_> = (0..10).map(|number| format!("customer-{number}/name")).collect();
+    begin_resharding(&mut cluster, &keys);
+    let rebuild = metadata(&cluster).rebuilds().newest().unwrap().id;
+    // Retiring the old shards is the last step before the switch.
+    let retire = encode_step(rebuild, ShardPhase::Retired);
+    cluster.run(|it| it.disks.iter().any(|disk| !occurrences(disk, &retire).is_empty()));
+    let cancel = RebuildUpdate::Cancel(CancelReason::Operator);
+    let change = KeyspaceChange::UpdateRebuild(rebuild, cancel.clone());
+    let response = cluster.execute(0, plain(Body::ChangeKeyspaces(change)));
+    assert!(matches!(response, Response::Keyspaces(_)), "{response:?}");
+    cluster.run(|it| !metadata(it).rebuilds().newest().unwrap().is_running());
+    wait(&mut cluster, Duration::from_secs(1));
+
+    cluster.kill(0);
+    damage_record(&mut cluster.disks[0], &Change::UpdateRebuild(rebuild, cancel).encode());
+    damage_record(&mut cluster.disks[0], keys[0].as_bytes());
+    assert_eq!(kept_shards(&cluster.disks[0]), ["default", "orders", "orders"]);
 }
 
 /// Regression test: the shard was reported as kept, although it was missing keys of any age.

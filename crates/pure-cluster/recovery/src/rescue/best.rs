@@ -12,6 +12,7 @@ use base::{GroupId, Index};
 use consensus::kind::ProtocolKind;
 use metadata::keyspace::Shard;
 use metadata::member::{Member, Role};
+use metadata::rebuild::RebuildKind;
 use metadata::state::Metadata;
 use model::machine::rebuild::ShardPhase;
 use node::state::machine::GroupMachine;
@@ -172,8 +173,17 @@ impl BestCopies {
         };
         let old = metadata.keyspaces().get(rebuild.keyspace());
         let has_old_shards = old.is_some_and(|it| it.shards.iter().all(has_copy));
-        // A complete but stale keyspace is better than one with missing shards.
-        let keeps_new_shards = has_switched && (is_complete || !has_old_shards);
+        let was_cancelled = old
+            .is_some_and(|it| it.shards.iter().any(|it| has_reached(&it.group, ShardPhase::Open)));
+        let keeps_new_shards = if has_switched {
+            // A complete but stale keyspace is better than one with missing shards.
+            is_complete || !has_old_shards
+        } else {
+            // After a resharding, complete new shards have every write up to the seal, so they can
+            // stand in for damaged old ones. Other rebuilds may have filled them from a backup.
+            let is_resharding = rebuild.plan.kind == RebuildKind::Reshape;
+            is_complete && !has_old_shards && is_resharding && !was_cancelled
+        };
         if has_switched && !keeps_new_shards {
             self.unknown_groups.extend(new_shards);
         }

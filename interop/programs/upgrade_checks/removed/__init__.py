@@ -12,6 +12,7 @@ CHECKS = {
     "`doctor` reports the settings that now prevent startup, and accepts their fixes": settings.check_rejected_settings,
     "a cluster with custom quorums is rejected without damage, and its backup is restored": server.check_custom_quorums,
     "users replace --anonymous-etcd": server.check_anonymous_etcd,
+    "`doctor` warns if --root-password-file would have no effect": server.check_disabled_authentication,
     "a filter or --audit-prefix replaces --audit-users": server.check_audit_users,
     "--insecure replaces `doctor --trust-peer-network`": server.check_trust_peer_network,
     "a zoo.cfg replaces the three ZooKeeper flags": zookeeper.check_flags,

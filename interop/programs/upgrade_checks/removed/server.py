@@ -7,7 +7,7 @@ from harness import Lab, Process, check, run, wait_for
 
 from ..cluster import Release, Releases
 from .inventory import SERVER_FLAGS
-from .members import UNHEALTHY, Members, attempt, expect_failure
+from .members import UNHEALTHY, Member, Members, attempt, expect_failure
 from .zookeeper import OK, kazoo, read_anonymously
 
 
@@ -114,6 +114,30 @@ def check_anonymous_etcd(lab: Lab, releases: Releases) -> None:
             check(read_anonymously(port) != OK, "an anonymous ZooKeeper client can still read")
             with kazoo(port, auth_data=[("digest", "app:secret")]) as client:
                 check(client.get("/znode")[0] == b"kept", "the user cannot read the znode")
+
+
+def check_disabled_authentication(lab: Lab, releases: Releases) -> None:
+    old, new = releases.old, releases.new
+    cluster = Members(lab, "disabled", 1)
+    password = lab.directory / "disabled.password"
+    password.write_text("secret")
+    warning = "--root-password-file will fail to start"
+
+    def flags(_: Member) -> list[str]:
+        return [f"--root-password-file={password}"]
+
+    def report() -> str:
+        return run(new.trimaran, cluster.endpoints, "--dial-timeout=10s", "--user=root:secret", "doctor")
+
+    with cluster.running(old, flags):
+        wait_for("authentication", lambda: cluster.command(old, "auth disable --user=root:secret"))
+        check(warning in report(), f"`doctor` does not warn:\n{report()}")
+    expect_failure("cannot enable authentication", new.trimaran, *cluster.line(cluster.all[0]))
+    with cluster.running(old, flags):
+        cluster.command(old, "auth enable")
+        check(warning not in report(), f"`doctor` still warns:\n{report()}")
+    with cluster.running(new, flags):
+        cluster.command(new, "put key value --user=root:secret")
 
 
 def check_audit_users(lab: Lab, releases: Releases) -> None:

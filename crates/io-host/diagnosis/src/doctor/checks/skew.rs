@@ -66,7 +66,8 @@ pub(super) fn upgrade(cluster: &ClusterFacts) -> Found {
         };
         Severity::Notice.finding(upgrade.to_string(), impact, hint)
     });
-    Some([version_1(upgrade), anonymous_etcd(cluster), finding].into_iter().flatten().collect())
+    let obstacles = [version_1(upgrade), anonymous_etcd(cluster), disabled_auth(cluster, upgrade)];
+    Some(obstacles.into_iter().chain([finding]).flatten().collect())
 }
 
 /// Reports a cluster that is still at the version of release 0.1.
@@ -89,10 +90,26 @@ fn anonymous_etcd(cluster: &ClusterFacts) -> Option<Finding> {
     is_allowed.then(|| Severity::Warning.finding(problem, impact, hint))
 }
 
+/// Reports a cluster in which `--root-password-file` has no effect. Release 0.2 ignored the flag
+/// there, but this release refuses to start. Members do not report whether they have the flag, so
+/// this is only a warning, and it ends once all of them have been upgraded.
+fn disabled_auth(cluster: &ClusterFacts, upgrade: &Upgrade) -> Option<Finding> {
+    let auth = cluster.auth_status.as_ref()?;
+    let has_old_member = upgrade.target < 3 || !upgrade.awaited.is_empty();
+    // The auth revision starts at 1, and increases with every change to a user or role.
+    let is_affected = has_old_member && !auth.enabled && auth.auth_revision > 1;
+    let problem = "authentication is disabled, but users or roles have been modified";
+    let impact = "members that have --root-password-file will fail to start after the upgrade";
+    let hint =
+        "if any member has that flag, remove it or enable users; see docs/operate/upgrade.md";
+    is_affected.then(|| Severity::Warning.finding(problem, impact, hint))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::doctor::facts::tests::{cluster, nodes};
+    use proto::etcdserverpb::AuthStatusResponse;
     use proto::trimaranpb::Exposure;
 
     fn with(reported: &[(f64, f64)]) -> Found {
@@ -137,6 +154,22 @@ mod tests {
         assert_eq!(upgrade(&cluster).unwrap()[0].severity, Severity::Warning);
         cluster.health.has_users = Some(true);
         assert_eq!(upgrade(&cluster), Some(Vec::new()));
+    }
+
+    #[test]
+    fn disabled_authentication_is_reported_until_all_members_are_upgraded() {
+        let is_reported = |enabled, auth_revision, target, awaited: &[&str]| {
+            let mut cluster = cluster(nodes(3));
+            cluster.auth_status = Some(AuthStatusResponse { header: None, enabled, auth_revision });
+            let awaited = awaited.iter().map(ToString::to_string).collect();
+            cluster.health.upgrade = Some(Upgrade { current: 2, target, awaited });
+            upgrade(&cluster).unwrap().iter().any(|it| it.impact.contains("--root-password-file"))
+        };
+        assert!(is_reported(false, 4, 2, &[]));
+        assert!(is_reported(false, 4, 3, &["n2"]));
+        assert!(!is_reported(false, 4, 3, &[]), "all members have been upgraded");
+        assert!(!is_reported(false, 1, 2, &[]), "the flag can still enable authentication");
+        assert!(!is_reported(true, 4, 2, &[]));
     }
 
     #[test]

@@ -101,11 +101,14 @@ const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
 /// default endpoint.
 ///
 /// Without this fallback, a client command that has no `--endpoints` would fail even though the
-/// cluster is available.
+/// cluster is available. It does not apply to a cluster on other ports, because the user probably
+/// chose those to avoid a real server. If that server is down, a backup or a write must fail rather
+/// than reach the dev cluster.
 pub(crate) fn surviving_endpoints() -> Option<String> {
     let state = ClusterDir::new(None).ok()?.load().ok()??;
     let running = actions::running(&state);
-    let is_needed = !running.is_empty()
+    let is_needed = state.nodes.iter().any(|it| cluster::ports::is_default(it.node.client_port))
+        && !running.is_empty()
         && running.iter().all(|node| node.client() != DEFAULT_ENDPOINT)
         && !has_unrelated_server(&state);
     // The user may have meant another server, which is down right now.

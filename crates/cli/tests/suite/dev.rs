@@ -1,7 +1,8 @@
 //! Tests that `dev` starts real processes, injects faults, and cleans up afterwards.
 
 use crate::harness::{
-    Cluster, Running, TIMEOUT, command, consul, directory, lives, run, send, text, wait_until,
+    Cluster, Running, TIMEOUT, command, consul, directory, lives, output, run, send, text,
+    wait_until,
 };
 use rustix::process::Signal;
 use std::net::TcpListener;
@@ -317,4 +318,23 @@ fn dev_stop_also_stops_a_foreground_dev() {
     assert_eq!(cluster.dev(&["stop"]).ok(), "stopped 3 members; data is kept\n");
     assert_eq!(dev.wait(), Some(0));
     assert!(pids.into_iter().all(|pid| !lives(pid)), "something was left running");
+}
+
+/// Regression test: while a real server on the default port was down, commands such as
+/// `snapshot save` succeeded against the dev cluster instead.
+#[test]
+#[ignore = "long"]
+fn client_commands_do_not_fall_back_to_a_cluster_on_other_ports() {
+    let home = directory("dev-other-ports");
+    let cluster = Cluster { dir: home.join("trimaran/dev") };
+    let run_at_home = |words: &[&str]| {
+        let mut command = command();
+        command.env("XDG_STATE_HOME", &home);
+        output(command, words)
+    };
+    run_at_home(&["dev", "-d", "-n", "1", "--ports", "auto"]).ok();
+    run(&["--endpoints", &cluster.endpoints()[0], "put", "origin", "dev-other-ports"]).ok();
+
+    let read = run_at_home(&["get", "origin", "--dial-timeout=1s", "--command-timeout=1s"]);
+    assert!(!read.out.contains("dev-other-ports"), "{read:?}");
 }

@@ -25,6 +25,11 @@ pub(crate) fn usual(count: usize) -> Vec<Pair> {
     DEFAULT_CLIENT_PORTS.into_iter().take(count).map(|client| (client, client + 1)).collect()
 }
 
+/// Returns true if this is one of the default client ports.
+pub(crate) fn is_default(client_port: u16) -> bool {
+    DEFAULT_CLIENT_PORTS.contains(&client_port)
+}
+
 /// Parses a port list of the form `C1,P1,C2,P2,…`.
 pub(crate) fn read(count: usize, list: &str) -> Result<Vec<Pair>, Failure> {
     let bad =
@@ -44,7 +49,7 @@ fn candidates() -> impl Iterator<Item = u16> {
     let span = u32::from(FREE_TO - FREE_FROM);
     let start = std::process::id().wrapping_mul(37) % span;
     let offsets = (0..span).filter_map(move |step| u16::try_from((start + step) % span).ok());
-    offsets.map(|offset| FREE_FROM + offset)
+    offsets.map(|offset| FREE_FROM + offset).filter(|port| !is_default(*port))
 }
 
 /// Picks ZooKeeper, Consul and DNS ports that are not in `planned`, and adds them to it. A node

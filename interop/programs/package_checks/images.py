@@ -71,7 +71,8 @@ def build(binary: Path, tag: str, directory: Path) -> Path:
         shutil.copy(binary, prebuilt / "trimaran")
         if libraries := shared_libraries(binary):
             layer, base = Path(scratch, "libraries.tar"), "localhost/libraries"
-            run("tar", "--create", "--dereference", "--file", layer, *libraries)
+            # The loader needs its cache to find libraries in other directories, such as those of a newer GCC.
+            run("tar", "--create", "--dereference", "--file", layer, "/etc/ld.so.cache", *libraries)
             run("podman", "import", layer, base, env=podman)
         arguments = ["--build-arg=BINARY_FROM=prebuilt", f"--build-arg=RUNTIME_IMAGE={base}"]
         flags = ["--pull=never", f"--build-context=bin={prebuilt}", f"--tag={tag}"]

@@ -73,7 +73,11 @@ fn a_login_switch_in_a_shell_file_that_the_script_ignored_is_rejected() {
         let rejection = notices(&[b"# \xe9\n", line.as_bytes()].concat()).check().unwrap_err();
         assert!(rejection.contains("sessionRequireClientSASLAuth in "), "{rejection}");
     }
-    for other in ["F=-Dzookeeper.clientPortAddress=127.0.0.1", "F=-Dzookeeper.audit.enable=true"] {
+    for other in [
+        "F=-Dzookeeper.clientPortAddress=127.0.0.1",
+        "F=-Dzookeeper.audit.enable=true",
+        &format!("CLIENT_JVMFLAGS=-Xmx1g;F={LOGIN}"),
+    ] {
         assert!(notices(other.as_bytes()).check().is_err(), "{other}");
     }
     for harmless in [

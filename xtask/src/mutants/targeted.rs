@@ -184,6 +184,12 @@ pub(super) const MUTANTS: &[TargetedMutant] = &[
         test: "crates/pure-cluster/metadata/src/state/mod.rs",
         protocol: "",
     },
+    // The simulator rarely makes a shard copy compete with a rebuild for the last free space.
+    TargetedMutant {
+        name: "RebuildReservesNothing",
+        test: "crates/pure-cluster/node/src/disk/account/mod.rs",
+        protocol: "",
+    },
     returns("NewReplicaVotesAsOld"),
     wiped("LiveTwinReplaced"),
     wiped("EmptyMembersFoundAgain"),

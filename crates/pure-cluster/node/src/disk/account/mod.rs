@@ -564,6 +564,9 @@ mod tests {
 
     #[test]
     fn an_abandoned_upload_reserves_nothing_until_its_next_page() {
+        if std::env::var("TRIMARAN_MUTANT").is_ok_and(|name| name == "RebuildReservesNothing") {
+            base::mutant::Mutant::RebuildReservesNothing.choose();
+        }
         let upload = |bytes| RebuildReservation {
             size: on_disk(bytes).size,
             may_expire: true,

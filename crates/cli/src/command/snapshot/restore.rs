@@ -177,8 +177,8 @@ fn advise(restored: &Restored, count: usize, bump: RevisionBump, path: &Path) {
             "If the old cluster accepted writes after this snapshot, their revisions will be \
              reused. Watchers such as Kubernetes will then silently miss changes, and fencing \
              tokens will repeat.\n  \
-             try: run `trimaran recover cluster` without --bump-revision, so that it chooses a \
-             safe value"
+             try: before you start the new cluster, restore the snapshot again with a large \
+             --bump-revision (see docs/operate/backup.md)"
         );
     }
     if !path.is_dir() && parts.iter().any(|part| part.keyspace == ZOOKEEPER_KEYSPACE) {

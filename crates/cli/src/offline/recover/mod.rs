@@ -107,11 +107,16 @@ fn next_steps(args: &RecoverQuorumArgs, into: &Path) -> String {
     let address = address_of(url);
     let (scheme, insecure) =
         if url.starts_with("https://") { ("https", "") } else { ("http", " --insecure") };
+    let tls_reminder = if scheme == "https" {
+        "\n  Add the member's usual TLS flags, such as --certs-dir."
+    } else {
+        ""
+    };
     let (host, port) = address.rsplit_once(':').unwrap_or((address, "2380"));
     format!(
         "{start}{insecure} --listen-client-urls {scheme}://0.0.0.0:2379 --advertise-client-urls \
-         {scheme}://{host}:2379 --listen-peer-urls {scheme}://0.0.0.0:{port}\nTo add a member \
-         on another machine:\n  \
+         {scheme}://{host}:2379 --listen-peer-urls {scheme}://0.0.0.0:{port}{tls_reminder}\n\
+         To add a member on another machine:\n  \
          {}",
         joining(&format!("{scheme}://{host}:2379"))
     )

@@ -107,12 +107,15 @@ const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
 pub(crate) fn surviving_endpoints() -> Option<String> {
     let state = ClusterDir::new(None).ok()?.load().ok()??;
     let running = actions::running(&state);
-    let is_needed = state.nodes.iter().any(|it| cluster::ports::is_default(it.node.client_port))
+    let owns_endpoint = state.nodes.iter().any(|it| it.node.client() == DEFAULT_ENDPOINT);
+    let has_default_ports =
+        state.nodes.iter().all(|it| cluster::ports::is_default(it.node.client_port));
+    let is_needed = (owns_endpoint || has_default_ports)
         && !running.is_empty()
         && running.iter().all(|node| node.client() != DEFAULT_ENDPOINT)
         && !has_unrelated_server(&state);
     // The user may have meant another server, which is down right now.
-    if is_needed && state.nodes.iter().all(|it| it.node.client() != DEFAULT_ENDPOINT) {
+    if is_needed && !owns_endpoint {
         crate::output::note!(
             "Using the dev cluster, since nothing is listening on {DEFAULT_ENDPOINT}."
         );

@@ -325,11 +325,12 @@ fn dev_stop_also_stops_a_foreground_dev() {
 #[test]
 #[ignore = "long"]
 fn client_commands_do_not_fall_back_to_a_cluster_on_other_ports() {
-    let home = directory("dev-other-ports");
-    let cluster = Cluster { dir: home.join("trimaran/dev") };
+    // This is the default directory of `dev` if `home` is the state directory.
+    let cluster = Cluster { dir: directory("dev-other-ports/trimaran/dev") };
+    let home = cluster.dir.ancestors().nth(2).unwrap();
     let run_at_home = |words: &[&str]| {
         let mut command = command();
-        command.env("XDG_STATE_HOME", &home);
+        command.env("XDG_STATE_HOME", home);
         output(command, words)
     };
     run_at_home(&["dev", "-d", "-n", "1", "--ports", "auto"]).ok();

@@ -177,8 +177,8 @@ fn advise(restored: &Restored, count: usize, bump: RevisionBump, path: &Path) {
             "If the old cluster accepted writes after this snapshot, their revisions will be \
              reused. Watchers such as Kubernetes will then silently miss changes, and fencing \
              tokens will repeat.\n  \
-             try: before you start the new cluster, restore the snapshot again with a large \
-             --bump-revision (see docs/operate/backup.md)"
+             try: before you start the new cluster, restore the snapshot again with \
+             --mark-compacted and a large --bump-revision (see docs/operate/backup.md)"
         );
     }
     if !path.is_dir() && parts.iter().any(|part| part.keyspace == ZOOKEEPER_KEYSPACE) {

@@ -326,11 +326,10 @@ impl Metadata {
         (!due.is_empty()).then_some(Change::Confirm(due))
     }
 
-    /// Ends a rebuild that has not switched yet, since a quorum recovery cannot resume it. Keeps the
-    /// new shards if `has_switched`, meaning that the entry for the switch was committed and then
-    /// lost. Otherwise keeps the old shards.
-    pub fn end_rebuild(&mut self, has_switched: bool) {
-        if has_switched {
+    /// Ends a rebuild that has not switched yet, since a quorum recovery cannot resume it. The
+    /// keyspace keeps either its new or its old shards.
+    pub fn end_rebuild(&mut self, keeps_new_shards: bool) {
+        if keeps_new_shards {
             self.rebuilds.force_switch(&mut self.keyspaces);
         }
         self.rebuilds.forget(&mut self.keyspaces);

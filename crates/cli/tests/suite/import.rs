@@ -44,7 +44,10 @@ fn etcd_snapshot_survives_a_restore_and_save_round_trip() {
     for (name, next) in [("first", "second"), ("second", "third")] {
         let restored =
             utl(&format!("--data-dir {name}.etcd snapshot restore {name}.db --name {name}"));
-        assert!(restored.err.contains("and a large --bump-revision"), "{restored:?}");
+        assert!(
+            restored.err.contains("--mark-compacted and a large --bump-revision"),
+            "{restored:?}"
+        );
         let printed = restored.ok();
         let (_, cluster) = printed.split_once("of the new cluster ").expect("cluster ID in output");
         clusters.push(cluster.to_owned());

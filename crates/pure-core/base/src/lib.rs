@@ -16,6 +16,7 @@ pub mod codec;
 pub mod consistency;
 pub mod id;
 pub mod limits;
+pub mod memory;
 pub mod mutant;
 mod name;
 pub mod prng;

@@ -56,6 +56,10 @@ impl Quotas {
         Self { limits, ..Self::default() }
     }
 
+    pub(crate) const fn used(&self) -> u64 {
+        self.used
+    }
+
     /// Returns the memory status to report in heartbeats.
     pub(crate) fn memory(&self) -> MemoryHealth {
         let is_full = self.limits.data_bytes.is_some_and(|most| self.used >= most);

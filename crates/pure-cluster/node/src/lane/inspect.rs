@@ -47,6 +47,12 @@ impl Lane {
         self.host.requests.pending().0
     }
 
+    /// Returns the memory that the data and history of all replicas use, in bytes.
+    #[must_use]
+    pub const fn stored_bytes(&self) -> u64 {
+        self.host.quotas.used()
+    }
+
     /// Returns the local revision of the keyspace `default`.
     #[must_use]
     pub fn revision(&self) -> Revision {

@@ -18,7 +18,6 @@ pub mod id;
 pub mod limits;
 pub mod memory;
 pub mod mutant;
-mod name;
 pub mod prng;
 pub mod time;
 

@@ -1,6 +1,8 @@
 //! Identifiers and positions. Each kind has its own type, so that mixing them up is a compile
 //! error.
 
+mod name;
+
 use core::fmt;
 use core::net::IpAddr;
 

@@ -51,6 +51,11 @@ const fn writes(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/pure-cluster/node/tests/suite/writes.rs", protocol: "" }
 }
 
+/// A mutant killed by the tests of a node's memory account.
+const fn memory(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/pure-cluster/node/tests/suite/memory.rs", protocol: "" }
+}
+
 /// A mutant killed by the tests that crash the log at every possible point, across restarts.
 const fn crash_points(name: &'static str) -> TargetedMutant {
     TargetedMutant {
@@ -190,6 +195,9 @@ pub(super) const MUTANTS: &[TargetedMutant] = &[
         test: "crates/pure-cluster/node/src/disk/account/mod.rs",
         protocol: "",
     },
+    // The simulator's nodes have no limit for their data, and its clients write too little at once.
+    memory("BurstCountsAsData"),
+    memory("WritesNeverThrottled"),
     returns("NewReplicaVotesAsOld"),
     wiped("LiveTwinReplaced"),
     wiped("EmptyMembersFoundAgain"),

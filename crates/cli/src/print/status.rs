@@ -8,6 +8,7 @@ use client::own::{EncryptionState, MemberVersions, UpgradeStatusResponse};
 use client::wire::{Member, MemberListResponse};
 use diagnosis::encryption::{self, Stage};
 use diagnosis::health::{ClusterHealth, HealthState, KeyspaceHealth, NodeHealth};
+use diagnosis::memory::LowMemory;
 use diagnosis::size::size;
 use diagnosis::summary::MemberSummary;
 use diagnosis::upgrade::{self, FINISH, Upgrade};
@@ -119,14 +120,20 @@ fn upgrade_headline(upgrade: &Upgrade) -> String {
 pub(crate) fn cluster_health(format: Format, health: &ClusterHealth) -> Vec<u8> {
     let nodes = Table::new(STATUS_TITLES, health.nodes.iter().map(|node| node_row(node, health)));
     let keyspaces = Table::new(KEYSPACE_TITLES, health.keyspaces.iter().map(keyspace_row));
+    let low_memory = LowMemory::find(health);
     let mut out = match format {
         Format::Lines(Lines::Json) => {
+            let usage = |it: &LowMemory| {
+                let member = Object::default().with("member", &it.name);
+                member.with("used_bytes", it.used).with("limit_bytes", it.limit)
+            };
             let exposure = health.exposure();
             let open = Vec::from_iter(exposure.openings().iter().map(ToString::to_string));
             return Object::default()
                 .with("state", health.state.word())
                 .with("spare", health.spare)
                 .omit_empty("problems", Json::list(&health.problems))
+                .omit_empty("low_memory", Json::list(low_memory.iter().map(usage)))
                 .with("access", exposure.word())
                 .with("unauthenticated", super::doctor::apis(&exposure))
                 .omit_empty("open", open.join("; "))
@@ -150,6 +157,9 @@ pub(crate) fn cluster_health(format: Format, health: &ClusterHealth) -> Vec<u8> 
     out.extend(keyspaces.print(format));
     if format == Format::Lines(Lines::Simple) {
         out.extend(replica_note(health).unwrap_or_default().into_bytes());
+        for low in low_memory {
+            out.extend(format!("\n{low}. For advice, run: trimaran doctor\n").into_bytes());
+        }
     }
     out
 }

@@ -3,12 +3,12 @@
 use crate::harness::{
     Cluster, Running, TIMEOUT, command, consul, process_status, run, send, wait_until, zookeeper,
 };
+use base::memory::MemoryShares;
 use client::Client;
 use client::wire::request_op::Request as Op;
 use client::wire::{
     CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
-use diagnosis::memory::needed_for;
 use rustix::process::Signal;
 use serde_json::json;
 use std::time::Duration;
@@ -195,7 +195,10 @@ fn restart_at_full_quota_stays_within_the_documented_memory() {
     println!("peak: {} MiB; when empty: {} MiB", peak >> 20, empty >> 20);
     // Compare only the growth, because the fixed overhead would hide the part that depends on the
     // quota.
-    assert!(peak - empty < needed_for(QUOTA) - needed_for(0), "{peak} bytes, up from {empty}");
+    assert!(
+        peak - empty < MemoryShares::limit_for(QUOTA) - MemoryShares::limit_for(0),
+        "{peak} bytes, up from {empty}"
+    );
 }
 
 fn peak_mebibytes(cluster: &Cluster) -> Vec<u64> {

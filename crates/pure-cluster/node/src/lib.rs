@@ -62,7 +62,7 @@
 //! | [`peer`] | Messages and connections between nodes. |
 //! | [`event`] | The interface between a lane and its driver. |
 //! | [`job`] | Background work. |
-//! | [`state`] | The replicated state machines. |
+//! | [`state`] | The replicated state machines, and their shares of the time and memory. |
 //! | [`request`] | Request and response types. |
 //!
 //! # The path of a write

@@ -74,6 +74,14 @@ marks! {
     /// A leader stopped retaining entries for a follower that was receiving a checkpoint, because
     /// they exceeded the size limit.
     PinAbandoned,
+    /// A node evicted entries that a responsive follower may need, because it was short of memory.
+    NeededEntriesEvicted,
+    /// A client's write waited, because its keyspace had too much in flight.
+    WriteThrottled,
+    /// A follower dropped entries, because too many were waiting for its disk or to be applied.
+    EntriesDroppedForMemory,
+    /// A node applied entries while reading its log, because the log did not fit in memory.
+    LogReplayedInPieces,
     /// A checkpoint was restored, and the log entries after it were kept.
     RestoreKeptLog,
     /// A checkpoint was restored, and the log was discarded because it was too short or conflicted

@@ -1,6 +1,9 @@
 //! All limits of the pure crates, in one place. Compile-time assertions check that they are
 //! consistent with each other.
 //!
+//! A limit on the memory of one group is only a ceiling. All groups of a node also share the memory
+//! that [`crate::memory`] gives them, which is usually the tighter bound.
+//!
 //! Several limits refer to a *turn*, which is one iteration of a node's event loop. Others are
 //! expressed in *metered work*, a deterministic estimate of a request's cost that is counted in
 //! bytes.
@@ -268,6 +271,9 @@ pub const TAIL_BYTES: usize = 4 << 20;
 /// replicas have them. They allow a new leader to catch up slow followers. Entries that a member is
 /// known to be missing are kept longer (see [`BACKLOG_BYTES`]).
 pub const HELD_BYTES: usize = 8 << 20;
+
+/// The maximum total size of those entries, across all logs of a node.
+pub const SPARE_BYTES_MAX: u64 = 64 << 20;
 
 /// The maximum bytes of writes that a node retains, across all of its logs, for members that are
 /// down or lagging. The entries themselves may use up to one sixteenth more memory.

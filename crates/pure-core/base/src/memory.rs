@@ -44,7 +44,7 @@ impl MemoryShares {
     #[must_use]
     pub fn of(limit: Option<u64>) -> Self {
         let Some(limit) = limit else { return Self::UNLIMITED };
-        let data = (limit.saturating_sub(FIXED_BYTES) / 5 * 2 / MIB * MIB).max(limit / 8);
+        let data = Self::data_for(limit).max(limit / 8);
         Self { data: Some(data), working: (limit - 2 * data).max(WORKING_BYTES_MIN) }
     }
 
@@ -53,6 +53,13 @@ impl MemoryShares {
     #[must_use]
     pub const fn limit_for(data_bytes: u64) -> u64 {
         (data_bytes.saturating_mul(5) / 2).saturating_add(FIXED_BYTES)
+    }
+
+    /// Returns the amount of data for which `limit` is enough, in whole MiB. This is the inverse of
+    /// [`Self::limit_for`], and is 0 for a very small limit.
+    #[must_use]
+    pub const fn data_for(limit: u64) -> u64 {
+        limit.saturating_sub(FIXED_BYTES) / 5 * 2 / MIB * MIB
     }
 
     /// Returns the memory for client connections, and for their requests, responses and watches,
@@ -83,7 +90,9 @@ impl MemoryShares {
         self.working / 8 + self.loan(stored)
     }
 
-    fn loan(self, stored: u64) -> u64 {
+    /// Returns the unused part of the share for data, on a node that holds `stored` bytes of it.
+    #[must_use]
+    pub fn loan(self, stored: u64) -> u64 {
         self.data.map_or(0, |most| most.saturating_sub(stored))
     }
 }

@@ -243,6 +243,14 @@ mutants! {
     ReadyWithoutSpace,
     /// Repairs can use the disk space that was reserved when a rebuild was admitted.
     RebuildReservesNothing,
+    /// Each log keeps entries up to its own limits, regardless of the node's memory.
+    LogsIgnoreMemoryLimit,
+    /// A restart loads every entry since each group's checkpoint into memory.
+    RestartLoadsWholeLog,
+    /// Writes in flight, and values that are waiting for a checkpoint, count as stored data.
+    BurstCountsAsData,
+    /// Writes are proposed as soon as they arrive, regardless of the node's memory.
+    WritesNeverThrottled,
     /// An old shard keeps serving reads after new shards may have replaced it.
     RetiredShardServesReads,
     /// An old shard accepts writes again after it has been copied.

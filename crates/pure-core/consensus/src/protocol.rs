@@ -159,10 +159,37 @@ impl Protocol {
         dispatch!(self, it => it.core_mut().trim.backlog_after = after);
     }
 
-    /// Returns the memory used by all entries in the log, including the backlog, in bytes.
+    /// Changes [`Retention::held_bytes`](crate::contract::Retention::held_bytes), and evicts the
+    /// entries that exceed it. The outbox of the previous step must have been handled.
+    pub fn limit_held(&mut self, now: Time, held_bytes: usize) {
+        dispatch!(self, it => {
+            it.core_mut().trim.limits.held_bytes = held_bytes;
+            it.trim(now, None);
+        });
+    }
+
+    /// Evicts committed and durable entries until at most `bytes_max` remain, even if followers need
+    /// them. Those followers then need a checkpoint. This also evicts the backlog. The outbox of the
+    /// previous step must have been handled.
+    pub fn evict(&mut self, bytes_max: usize) {
+        let log = dispatch!(self, it => &mut it.core_mut().log);
+        log.forget(log.evictable_over(bytes_max));
+    }
+
+    /// Returns the memory used by uncommitted entries, in bytes.
     #[must_use]
-    pub fn held_bytes(&self) -> usize {
-        dispatch!(self, it => it.core().log.held_bytes())
+    pub fn uncommitted_bytes(&self) -> usize {
+        match self {
+            Self::Paxos(paxos) => paxos.window_bytes(),
+            _ => dispatch!(self, it => it.core().log.uncommitted_bytes()),
+        }
+    }
+
+    /// Returns the memory used by the committed entries in the log, including the backlog, in
+    /// bytes.
+    #[must_use]
+    pub fn committed_bytes(&self) -> usize {
+        dispatch!(self, it => it.core().log.committed_bytes())
     }
 
     /// Returns the memory used by the backlog, in bytes.

@@ -133,6 +133,17 @@ impl Subscriptions {
         self.0.count()
     }
 
+    /// Returns the accounted size of the watches, in bytes.
+    #[must_use]
+    pub const fn bytes(&self) -> usize {
+        self.0.bytes()
+    }
+
+    /// See [`zookeeper::Watches::limit`].
+    pub const fn limit(&mut self, bytes_max: usize) {
+        self.0.limit(bytes_max);
+    }
+
     /// See [`zookeeper::Watches::report`].
     #[must_use]
     pub fn report(&self, bytes_max: usize) -> WatchReport {

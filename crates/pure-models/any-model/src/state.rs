@@ -110,6 +110,19 @@ impl State {
         each!(State(it) = self => it.has_bounded_work(body))
     }
 
+    /// Returns the size of the table that deduplicates idempotent writes, in bytes.
+    #[must_use]
+    pub const fn client_bytes(&self) -> u64 {
+        each!(State(it) = self => it.client_bytes())
+    }
+
+    /// Returns an entry that evicts the clients that have not written since the index `upto` from
+    /// that table, if there are any.
+    #[must_use]
+    pub fn eviction_of_clients(&self, upto: Index) -> Option<Bytes> {
+        each!(State(it) = self => it.eviction_of_clients(upto))
+    }
+
     /// Returns the part of the state that is kept on disk rather than in memory.
     #[must_use]
     pub fn large_values(&self) -> LargeValues {

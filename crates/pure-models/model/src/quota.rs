@@ -118,8 +118,14 @@ pub const fn is_history_worth_freeing(held: u64, history: u64) -> bool {
 /// history. All sizes are in bytes.
 #[must_use]
 pub fn is_history_too_large(limit: u64, held: u64, history: u64) -> bool {
+    excess_history(limit, held, history) > 0
+}
+
+/// Returns the number of bytes by which the history is [too large](is_history_too_large).
+#[must_use]
+pub fn excess_history(limit: u64, held: u64, history: u64) -> u64 {
     let free = limit.saturating_sub(held.saturating_sub(history));
-    history > (free / 2).max(limit / HISTORY_MIN)
+    history.saturating_sub((free / 2).max(limit / HISTORY_MIN))
 }
 
 impl Shortage {

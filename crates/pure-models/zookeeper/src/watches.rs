@@ -13,8 +13,8 @@ use model::Meter;
 use model::contract::Response as _;
 use model::session::ConnectionId;
 
-/// The memory limit for all watches, in bytes. A connection may use at most as much as remains
-/// free, so there is always some left for other connections.
+/// The highest memory limit for all watches, in bytes. A connection may use at most as much as
+/// remains free, so there is always some left for other connections.
 const BYTES_MAX: usize = 256 << 20;
 const WATCH_COST: usize = 160;
 
@@ -65,6 +65,8 @@ pub struct Watches {
     /// The number of distinct paths in `by_path`.
     paths: usize,
     bytes: usize,
+    /// The memory that the node can spare for watches, if that has been set.
+    bytes_max: Option<usize>,
 }
 
 #[derive(Default, Debug)]
@@ -79,6 +81,16 @@ impl Watches {
     /// Returns the number of watched paths, summed over all connections.
     pub fn count(&self) -> usize {
         self.by_path.len()
+    }
+
+    /// Returns the accounted size of the watches, in bytes.
+    pub const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Limits the size of the watches. Existing watches are kept, even if they exceed the limit.
+    pub const fn limit(&mut self, bytes_max: usize) {
+        self.bytes_max = Some(bytes_max);
     }
 
     /// Counts the watches, and lists them until their accounted memory reaches `bytes_max`.
@@ -284,7 +296,8 @@ impl Watches {
     fn add(&mut self, connection: ConnectionId, path: &Path, kind: u8) -> Result<(), Code> {
         let held = self.kinds(connection, path);
         let own = self.watchers.get(&connection).map_or(0, |it| it.bytes);
-        if held == 0 && own + self.bytes + path.bytes().len() > BYTES_MAX {
+        let bytes_max = self.bytes_max.map_or(BYTES_MAX, |it| it.min(BYTES_MAX));
+        if held == 0 && own + self.bytes + path.bytes().len() > bytes_max {
             return Err(Code::Throttled);
         }
         self.set(connection, path.bytes(), held | kind);

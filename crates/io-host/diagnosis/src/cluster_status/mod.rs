@@ -58,6 +58,8 @@ pub struct ClusterStatus {
     pub encryption: BTreeMap<u64, EncryptionState>,
     /// The free disk space and memory reported by each member, by member ID.
     pub spare: BTreeMap<u64, proto::trimaranpb::CopySize>,
+    /// The memory for data on each member that knows its limit, by member ID.
+    pub memory: BTreeMap<u64, proto::trimaranpb::DataMemory>,
     /// The members that are still joining, or that are not yet voters in a group where they should
     /// be.
     joining: BTreeSet<u64>,
@@ -177,6 +179,7 @@ impl ClusterStatus {
         self.reporters.insert(member);
         self.encryption.extend(report.encryption.map(|state| (member, state)));
         self.spare.extend(report.spare.map(|spare| (member, spare)));
+        self.memory.extend(report.memory.map(|memory| (member, memory)));
         self.joining.extend(report.joining.then_some(member));
         self.exposures.extend(report.exposure.map(|it| (member, it)));
     }

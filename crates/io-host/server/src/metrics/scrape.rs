@@ -7,7 +7,7 @@ use crate::os::process::{DiskUsage, ProcessStats};
 use api::etcd::VERSION;
 use api::zookeeper::Figure;
 use base::NodeId;
-use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, REQUESTS_MAX, WATCHES_MAX};
+use base::limits::{REQUESTS_MAX, WATCHES_MAX};
 use node::event::ValueCounts;
 use node::event::{Class, Delays, KeyspaceLoad, Queues, Status, VersionStatus};
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
@@ -211,12 +211,11 @@ impl Scrape {
             ("trimaran_requests_in_flight", "Number of requests in flight", lane.requests),
             ("trimaran_requests_in_flight_max", "Maximum number of requests in flight", REQUESTS_MAX),
             ("trimaran_request_bytes_in_flight", "Size of the requests in flight, in bytes", lane.request_bytes),
-            ("trimaran_request_bytes_in_flight_max", "Maximum size of the requests in flight, in bytes", REQUEST_BYTES_IN_FLIGHT_MAX),
-            ("trimaran_writes_parked", "Number of writes waiting for a leader to be elected", lane.writes_parked),
+            ("trimaran_request_bytes_in_flight_max", "Maximum size of the requests in flight, in bytes", lane.request_bytes_max),
+            ("trimaran_writes_parked", "Number of writes waiting for a leader or for memory", lane.writes_parked),
             ("trimaran_writes_forwarded", "Number of pending writes forwarded to the leader", lane.writes_forwarded),
             ("etcd_server_proposals_pending", "Number of writes waiting for a response", pending),
             ("trimaran_log_pending_bytes", "Number of log bytes that are not yet durable", lane.log_bytes),
-            ("trimaran_log_backlog_bytes", "Log bytes kept in memory for absent or lagging members", lane.backlog_bytes),
             ("trimaran_messages_waiting", "Number of peer messages that are deferred or waiting for a disk write", lane.messages),
             ("etcd_debugging_mvcc_watcher_total", "Number of open watches", lane.watches),
             ("trimaran_watches_relayed", "Number of watches on shards held by other members", lane.watches_relayed),
@@ -229,6 +228,7 @@ impl Scrape {
         ];
         self.numbers(&counts.map(|(name, help, count)| (name, help, count as u64)));
         self.numbers(&[
+            ("trimaran_log_backlog_bytes", "Log bytes kept in memory for absent or lagging members", lane.backlog_bytes),
             ("trimaran_watch_stalls", "Total number of times a watch had to wait for its client", lane.watch_stalls),
             ("trimaran_watch_backlog_bytes", "Bytes of changes not yet delivered to watches", lane.watch_backlog_bytes),
         ]);
@@ -248,6 +248,11 @@ impl Scrape {
             ("value_cache", lane.values.cache_bytes),
             ("requests", lane.request_bytes as u64),
         ];
+        self.numbers(&[(
+            "trimaran_memory_data_limit_bytes",
+            "Memory available for data and history, in bytes, or 0 if unknown",
+            lane.memory.data_max.unwrap_or(0),
+        )]);
         self.labelled(
             "trimaran_memory_bytes",
             "Estimated memory used for replicas, cached values and requests, in bytes",

@@ -37,6 +37,7 @@ use crate::transport::listen;
 use crate::transport::listen::{Bound, Listeners};
 use agent_runtime::{Store, StoreError};
 use base::limits::STATE_BYTES_MAX;
+use base::memory::MemoryShares;
 use base::{KeyspaceId, Time};
 use config::ServerFile;
 use config::{Listen, ServerConfig};
@@ -525,12 +526,12 @@ fn open(
 
 fn warn_of_little_memory(config: &ServerConfig) {
     let quota = config.quota.map_or(STATE_BYTES_MAX, |quota| quota.min(STATE_BYTES_MAX));
-    let needed_bytes = diagnosis::memory::needed_for(quota);
+    let needed_bytes = MemoryShares::limit_for(quota);
     if let Some(memory_bytes) = config.memory_limit.filter(|limit| *limit < needed_bytes) {
         warn!(
             memory_bytes,
             needed_bytes,
-            data_bytes_max = diagnosis::memory::data_limit(memory_bytes),
+            data_bytes_max = MemoryShares::of(Some(memory_bytes)).data,
             "not enough memory for the configured quota; writes that add data will be rejected \
              before the quota is reached"
         );
@@ -551,7 +552,7 @@ pub(super) fn boot_options(config: &ServerConfig, master_keys: Option<MasterKeys
         timing: Timing { heartbeat: config.heartbeat, election: config.election },
         request_timeout: config.request_timeout + config.election * 2,
         quota: config.quota,
-        data_bytes_max: config.memory_limit.map(diagnosis::memory::data_limit),
+        memory: MemoryShares::of(config.memory_limit),
         keep_history: config.keep_history,
         keep_revisions: config.keep_revisions,
         listed_as: config.listed_as.clone(),
@@ -567,10 +568,9 @@ pub(super) fn boot_options(config: &ServerConfig, master_keys: Option<MasterKeys
         held_bytes: base::limits::HELD_BYTES,
         backlog_bytes: base::limits::BACKLOG_BYTES,
         large_value_bytes: base::limits::LARGE_VALUE_BYTES,
-        cache_bytes: config.cache_bytes.unwrap_or(diagnosis::memory::cache_for(
-            config.memory_limit,
-            base::limits::CACHE_BYTES,
-        )),
+        cache_bytes: config.cache_bytes.unwrap_or_else(|| {
+            config.memory_limit.map_or(u64::MAX, |it| it / 16).min(base::limits::CACHE_BYTES)
+        }),
         sweep_per_turn: base::limits::SWEEP_PER_TURN,
         work_per_turn: base::limits::WORK_PER_TURN,
         read_work_inline: base::limits::READ_WORK_INLINE,

@@ -73,6 +73,17 @@ impl ValueCache {
             return;
         }
         self.bytes += cost(&value);
+        self.evict();
+        self.values.push_back(value);
+    }
+
+    /// Changes the size limit, and evicts the values that exceed it.
+    pub(crate) fn limit(&mut self, bytes_max: u64) {
+        self.bytes_max = bytes_max;
+        self.evict();
+    }
+
+    fn evict(&mut self) {
         // Limit the number of second chances. Other threads may keep marking values as used, so the
         // loop might otherwise never end.
         let mut spared_max = self.values.len();
@@ -86,7 +97,6 @@ impl ValueCache {
                 self.bytes -= cost(&oldest);
             }
         }
-        self.values.push_back(value);
         base::invariant!(I228, self.bytes <= self.bytes_max);
     }
 

@@ -18,6 +18,7 @@
 use crate::peer::wire::Offer;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
+use base::limits::CHUNK_BYTES_TARGET;
 use base::{ChunkId, Index, NodeId, Time};
 use core::time::Duration;
 use journal::checkpoint::{Chunk, Contents};
@@ -134,6 +135,11 @@ impl Fetch {
             | FetchStage::Chunks { contents, .. }
             | FetchStage::Install(contents) => 2 * contents.bytes() + contents.value_bytes(),
         }
+    }
+
+    /// Returns the memory that the chunks in flight may use, in bytes.
+    pub(crate) fn buffer_bytes(&self) -> u64 {
+        self.offer.bytes.min((CHUNKS_IN_FLIGHT_MAX * CHUNK_BYTES_TARGET) as u64)
     }
 
     /// Returns the log index of the checkpoint.

@@ -45,6 +45,12 @@ pub struct Restored {
 }
 
 impl Restored {
+    /// Returns the index of the checkpoint that the state was restored from. The state is ahead of
+    /// it if entries were applied while the log was read.
+    pub(crate) fn checkpoint_index(&self) -> Index {
+        self.stored.newest().map_or(Index::ZERO, |it| it.contents.index)
+    }
+
     /// Returns the state of a group that has no usable checkpoint.
     pub(crate) fn empty(group: GroupId, damaged: Vec<String>) -> Self {
         let machine = GroupMachine::new(group, ServiceKind::default());

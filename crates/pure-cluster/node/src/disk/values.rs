@@ -27,6 +27,7 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::{Arc, Weak};
 use alloc::vec::Vec;
 use base::limits::{LOADED_VALUES_BYTES_MAX, REQUESTS_MAX};
+use base::memory::MemoryShares;
 use base::{GroupId, NodeId, RequestId, Time};
 use bytes::Bytes;
 use core::time::Duration;
@@ -192,6 +193,8 @@ pub(crate) struct ValueLoader {
     /// The value files. This field is replaced when the encryption keys are rotated.
     pub(crate) files: ValueFiles,
     cache: ValueCache,
+    /// The configured size of the cache. It is smaller while the node needs the memory.
+    cache_bytes_max: u64,
     loaded_bytes: LoadedBytes,
     /// The memory budget for loaded values outside the cache. Loads for entries are exempt.
     pub(crate) loaded_bytes_max: u64,
@@ -222,13 +225,16 @@ pub(crate) struct ValueLoader {
 }
 
 impl ValueLoader {
-    /// Creates a loader. `data_bytes_max` is the memory limit for the node's replicas.
-    pub(crate) fn new(files: ValueFiles, cache_bytes: u64, data_bytes_max: Option<u64>) -> Self {
+    /// Creates a loader. Loaded values are copies of the data, so they may use as much memory as
+    /// the data may. They displace the caches.
+    pub(crate) fn new(files: ValueFiles, cache_bytes: u64, memory: MemoryShares) -> Self {
         Self {
             files,
             cache: ValueCache::new(cache_bytes),
+            cache_bytes_max: cache_bytes,
             loaded_bytes: LoadedBytes::default(),
-            loaded_bytes_max: data_bytes_max
+            loaded_bytes_max: memory
+                .data
                 .unwrap_or(u64::MAX)
                 .clamp(LOADED_BYTES_MIN, LOADED_VALUES_BYTES_MAX),
             loads: BTreeMap::new(),
@@ -392,6 +398,11 @@ impl ValueLoader {
         cached: &mut CachedWrites,
     ) {
         self.cache.on_written(values, shard_bytes, cached);
+    }
+
+    /// Shrinks the cache to `bytes_max`, or lets it grow back towards its configured size.
+    pub(crate) fn limit_cache(&mut self, bytes_max: u64) {
+        self.cache.limit(bytes_max.min(self.cache_bytes_max));
     }
 
     /// Releases the loads whose handles were dropped, and starts as many read jobs as the limits

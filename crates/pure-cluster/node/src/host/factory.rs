@@ -7,6 +7,7 @@ use crate::replica::log::ReplicatedLog;
 use crate::replica::log::state::RetainedVote;
 use crate::replica::{Limits, Replica};
 use crate::state::FIRST_ERA;
+use base::memory::MemoryShares;
 use base::prng::Prng;
 use base::{GroupId, Time};
 use consensus::contract::{Retention, Setup, Stable, Timing};
@@ -29,6 +30,7 @@ pub(crate) struct Factory {
     pub(crate) backlog_bytes: usize,
     pub(crate) limits: Limits,
     pub(crate) space: SpaceLimits,
+    pub(crate) memory: MemoryShares,
 }
 
 /// The initial state of one replica.

@@ -6,12 +6,12 @@
 //! messages and reports durability up to the LSN that the WAL has confirmed (I71, I76).
 //!
 //! The host itself only ties its components together: [`Groups`], [`Storage`], [`Network`],
-//! [`Requests`] and [`Quotas`]. By convention, a function takes the whole host only if it runs a
+//! [`Requests`], [`MemoryAccount`] and [`Quotas`]. By convention, a function takes the whole host only if it runs a
 //! replica or needs most of the components.
 //!
 //! This module may use `replica` and the modules below it.
 
-pub(crate) mod backlog;
+pub(crate) mod caches;
 pub(crate) mod defrag;
 pub(crate) mod factory;
 pub(crate) mod groups;
@@ -39,6 +39,7 @@ use crate::replica::log::pending_changes::pending_changes_and_gaps;
 use crate::replica::turn::{TurnContext, VoteProgress};
 use crate::request::admission::Requests;
 use crate::state::budget::TurnBudget;
+use crate::state::memory::MemoryAccount;
 use alloc::vec::Vec;
 use base::prng::Prng;
 use base::{GroupId, Lsn, NodeId, Time};
@@ -47,6 +48,7 @@ use journal::disk::DiskDone;
 use metadata::member::Role;
 use metadata::state::{LocalNode, Metadata};
 use model::Version;
+use model::quota::Space;
 
 /// Runs the replicas of a lane. Routing, authorization and placement are the responsibility of its
 /// callers.
@@ -64,6 +66,7 @@ pub(crate) struct ReplicaHost {
     pub(crate) net: Network,
     /// The space limits of the shards.
     pub(crate) quotas: Quotas,
+    pub(crate) memory: MemoryAccount,
     pub(crate) requests: Requests,
     /// The work budget that each keyspace has left in this turn.
     pub(crate) budget: TurnBudget,
@@ -100,6 +103,7 @@ impl ReplicaHost {
             factory,
             disk,
             quotas: Quotas::new(factory.space),
+            memory: MemoryAccount::new(factory.memory),
             requests: Requests::new(request_timeout),
             budget: TurnBudget::new(factory.limits.work_per_turn, factory.limits.read_work_inline),
             meter: LoadMeter::default(),
@@ -131,6 +135,8 @@ impl ReplicaHost {
             values: &mut self.disk.values,
             space: &mut self.disk.space,
             stall: &self.disk.stall,
+            memory: &mut self.memory,
+            forwarded: &mut self.net.forwarded,
             requests: &mut self.requests,
             budget: &mut self.budget,
             delays: &mut self.delays,
@@ -200,6 +206,26 @@ impl ReplicaHost {
         }
     }
 
+    /// Starts the writes that were waiting for memory, as far as it has become free. Returns true if
+    /// there were any.
+    pub(crate) fn resume_writes(&mut self, now: Time, out: &mut Vec<Action>) -> bool {
+        let mut groups = Vec::from_iter(core::mem::take(&mut self.memory.throttled));
+        // The shards of a keyspace compete for the same memory, so vary which one goes first.
+        if groups.len() > 1 {
+            let first = self.prng.below(groups.len() as u64);
+            groups.rotate_left(first as usize);
+        }
+        for group in &groups {
+            self.with_replica(now, out, *group, Replica::resume_writes);
+        }
+        !groups.is_empty()
+    }
+
+    /// Returns the space limits for the shard of a local replica.
+    pub(crate) fn space_of(&self, replica: &Replica) -> Space {
+        self.quotas.space_of(&self.groups, &self.memory, replica)
+    }
+
     /// Decides at the end of a turn when to run postponed work.
     ///
     /// A request takes several turns, and could be delayed by an expensive entry in each of them.
@@ -259,7 +285,7 @@ impl ReplicaHost {
             hears: self.net.links.hears(now, to),
             monitors: self.net.links.monitors(to),
             disk: self.disk.health(),
-            memory: self.quotas.memory(),
+            memory: self.quotas.health(&self.memory),
             leads_default: default.map(|log| DefaultLead {
                 term: log.term(),
                 includes: log.participants().contains(&to),
@@ -334,7 +360,7 @@ impl ReplicaHost {
     /// this node knows.
     pub(crate) fn has_space(&self, node: NodeId) -> bool {
         let is_memory_full = if node == self.own.me {
-            self.quotas.memory().is_full
+            self.quotas.health(&self.memory).is_full
         } else {
             self.quotas.is_full(node)
         };

@@ -3,6 +3,7 @@
 
 use crate::peer::addresses::Peers;
 use crate::peer::connectivity::Connectivity;
+use crate::peer::duplicates::ForwardResponses;
 use crate::peer::outgoing::deferred::Passivity;
 use crate::peer::outgoing::{Outgoing, Sender};
 use crate::peer::round_trip::RoundTrips;
@@ -23,6 +24,7 @@ pub(crate) struct Network {
     pub(crate) round_trips: RoundTrips,
     pub(crate) outgoing: Outgoing,
     pub(crate) passivity: Passivity,
+    pub(crate) forwarded: ForwardResponses,
 }
 
 impl Network {
@@ -42,6 +44,7 @@ impl Network {
             round_trips: RoundTrips::new(process),
             outgoing: Outgoing::default(),
             passivity: Passivity::default(),
+            forwarded: ForwardResponses::default(),
         }
     }
 

@@ -4,29 +4,30 @@
 //! Every replica must apply every committed entry. A follower that is low on memory cannot reject
 //! an entry, and would run out of memory instead. Writes must therefore be rejected before they are
 //! proposed. Nodes report memory shortages in their heartbeats, and a shard stops growing as soon
-//! as any of its holders reaches its limit. Admitted writes are counted immediately, so that a
-//! burst cannot slip through between two measurements.
+//! as any of its holders reaches its limit.
+//!
+//! Only what stays in memory counts towards that limit. Writes in flight and values that are waiting
+//! for a checkpoint only slow down their own keyspace (see [`crate::state::memory`]).
 
 use super::groups::Groups;
 use crate::disk::space::DiskSpace;
 use crate::event::{Action, Note};
 use crate::peer::heartbeat::MemoryHealth;
 use crate::replica::Replica;
+use crate::state::memory::MemoryAccount;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use any_model::State;
-use base::limits::STATE_BYTES_MAX;
+use base::limits::{CHECKPOINT_BYTES, STATE_BYTES_MAX};
 use base::{GroupId, NodeId};
-use model::Summary;
-use model::quota::{Shortage, Space, is_history_too_large, is_history_worth_freeing};
+use model::quota::{Shortage, Space, excess_history, is_history_worth_freeing};
+use model::{Summary, Version};
 
 /// The space limits that a node was configured with.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct SpaceLimits {
     /// The default quota for keyspaces that do not set their own, in bytes.
     pub(crate) quota: Option<u64>,
-    /// The memory limit for all replicas on the node combined, in bytes.
-    pub(crate) data_bytes: Option<u64>,
     /// The size of the disk reserve, in bytes.
     pub(crate) reserve_bytes: u64,
     /// True if history has a retention period. The period is cut short if space runs low.
@@ -37,9 +38,8 @@ pub(crate) struct SpaceLimits {
 #[derive(Debug, Default)]
 pub(crate) struct Quotas {
     limits: SpaceLimits,
-    /// The memory used by the replicas at the last tick, plus the growth from writes that were in
-    /// flight then or have been admitted since.
-    used: u64,
+    /// The history that compactions were about to free at the last tick, in bytes.
+    excess_history: u64,
     /// The maximum amount of history that each replica should keep. Only set if history used too
     /// much memory at the last tick.
     history_max: Option<u64>,
@@ -56,20 +56,15 @@ impl Quotas {
         Self { limits, ..Self::default() }
     }
 
-    pub(crate) const fn used(&self) -> u64 {
-        self.used
-    }
-
-    /// Returns the memory status to report in heartbeats.
-    pub(crate) fn memory(&self) -> MemoryHealth {
-        let is_full = self.limits.data_bytes.is_some_and(|most| self.used >= most);
-        MemoryHealth { is_full, history_max: self.history_max }
-    }
-
-    /// Returns the memory available for background work. The last eighth of the limit is reserved
-    /// for client writes.
-    pub(crate) fn headroom(&self) -> u64 {
-        self.limits.data_bytes.map_or(u64::MAX, |most| (most - most / 8).saturating_sub(self.used))
+    /// Returns the memory status to report in heartbeats. History that is being compacted only
+    /// counts if the compactions are far behind.
+    pub(crate) fn health(&self, memory: &MemoryAccount) -> MemoryHealth {
+        let used = stored_bytes(memory);
+        let is_full = |most: u64| used >= most + self.excess_history.min(most / 4);
+        MemoryHealth {
+            is_full: memory.shares().data.is_some_and(is_full),
+            history_max: self.history_max,
+        }
     }
 
     /// Returns true if a peer reports that it has reached its memory limit.
@@ -88,13 +83,18 @@ impl Quotas {
 
     /// Returns the space limits for the shard of a local replica. Every replica must store all
     /// committed data, so the shard cannot grow if any of them is out of memory.
-    pub(crate) fn space_of(&self, groups: &Groups, replica: &Replica) -> Space {
+    pub(crate) fn space_of(
+        &self,
+        groups: &Groups,
+        memory: &MemoryAccount,
+        replica: &Replica,
+    ) -> Space {
         let log = &replica.log;
         let group = log.sender.group;
         let holds = |node: NodeId| log.members().votes(node) || log.members().learns(node);
         let peers = self.short_peers.iter().filter(|(node, _)| holds(**node));
         let mut holders =
-            [(log.me, self.memory())].into_iter().chain(peers.map(|(node, it)| (*node, *it)));
+            [(log.me, self.health(memory))].into_iter().chain(peers.map(|(node, it)| (*node, *it)));
         Space {
             node: log.me,
             quota: self
@@ -105,11 +105,6 @@ impl Quotas {
             is_disk_full: self.on_full_disks.contains(&group),
             out_of_memory: holders.find(|(_, it)| it.is_full).map(|(node, _)| node),
         }
-    }
-
-    /// Counts a write that this node has admitted.
-    pub(crate) const fn on_admitted(&mut self, growth: u64) {
-        self.used = self.used.saturating_add(growth);
     }
 
     /// Records the memory status from a peer's heartbeat.
@@ -128,24 +123,29 @@ impl Quotas {
     }
 
     /// Returns the groups that this node leads and whose history exceeds the memory limit of one of
-    /// their holders.
-    fn with_too_much_history(&self, groups: &Groups) -> Vec<GroupId> {
-        if self.history_max.is_none() && self.short_peers.is_empty() {
-            return Vec::new();
-        }
+    /// their holders, or that have idle clients to evict.
+    fn with_too_much_history(&self, groups: &Groups, memory: &MemoryAccount) -> Vec<GroupId> {
+        let is_short = self.history_max.is_some() || !self.short_peers.is_empty();
         let has_too_much = |replica: &Replica| {
-            let most = self.space_of(groups, replica).history_max;
+            let most = self.space_of(groups, memory, replica).history_max;
             most.is_some_and(|most| history_in_memory(replica) > most)
         };
-        let led = groups
-            .range(GroupId::DEFAULT..)
-            .filter(|(group, it)| it.log.leads() && self.compacts(groups, *group));
-        led.filter(|(_, it)| has_too_much(it)).map(|(group, _)| group).collect()
+        let led = groups.range(GroupId::DEFAULT..).filter(|(_, it)| it.log.leads());
+        let wanted = led.filter(|(group, it)| {
+            is_short && self.compacts(groups, *group) && has_too_much(it)
+                || it.writes.idle_clients.is_eviction_wanted
+        });
+        wanted.map(|(group, _)| group).collect()
     }
 
     /// Returns the groups that this node leads and must compact, because their history uses too
     /// much memory or is filling a disk. Deletions do not free any space until they are compacted.
-    pub(super) fn find_compactions(&mut self, groups: &Groups, space: &DiskSpace) -> Vec<GroupId> {
+    pub(super) fn find_compactions(
+        &mut self,
+        groups: &Groups,
+        memory: &MemoryAccount,
+        space: &DiskSpace,
+    ) -> Vec<GroupId> {
         self.on_full_disks.clear();
         if space.account.usage().is_some() && space.is_any_full() {
             let all_history: u64 =
@@ -167,42 +167,27 @@ impl Quotas {
                 }
             }
         }
-        let mut compacting = self.with_too_much_history(groups);
+        let mut compacting = self.with_too_much_history(groups, memory);
         compacting.extend(&self.on_full_disks);
         compacting
     }
 
-    /// Returns a group that should write a checkpoint early, if the large values that are waiting
-    /// for a checkpoint use a significant share of the memory limit.
-    pub(crate) fn with_too_many_unsaved_values(&self, groups: &Groups) -> Option<GroupId> {
-        let unsaved = groups
-            .iter()
-            .filter(|(_, it)| it.checkpoints.is_idle())
-            .map(|(group, it)| (unsaved_bytes(it), group));
-        let unsaved: Vec<_> = unsaved.filter(|(bytes, _)| *bytes > 0).collect();
-        let is_too_much =
-            unsaved.iter().map(|(bytes, _)| bytes).sum::<u64>() > self.limits.data_bytes? / 8;
-        unsaved.into_iter().max().filter(|_| is_too_much).map(|(_, group)| group)
-    }
-
-    /// Measures the memory usage of the replicas, reports alarms that were raised or cleared, and
-    /// updates the space limits of the awake replicas.
+    /// Decides whether history must be shortened, reports alarms that were raised or cleared, and
+    /// updates the space limits of the replicas.
     pub(crate) fn tick(
         &mut self,
         groups: &mut Groups,
-        in_flight: u64,
+        memory: &MemoryAccount,
+        version: Version,
         is_heard: impl Fn(NodeId) -> bool,
         out: &mut Vec<Action>,
     ) {
         self.short_peers.retain(|peer, _| is_heard(*peer));
         self.alarmed.retain(|group| groups.has(*group));
-        self.used = in_flight;
         let mut history = 0;
         let mut longest = 0;
         for (group, replica) in groups.range(GroupId::DEFAULT..) {
             let summary = replica.machine().summary();
-            self.used +=
-                summary.bytes - replica.machine().large_values().bytes + unsaved_bytes(replica);
             if summary.history > 0 && !replica.is_dormant && self.compacts(groups, group) {
                 let own = history_in_memory(replica);
                 history += own;
@@ -216,23 +201,70 @@ impl Quotas {
             }
         }
         // Halve the longest histories first, so that keyspaces with little history are unaffected.
-        let is_too_large = |most| is_history_too_large(most, self.used, history);
-        self.history_max = self.limits.data_bytes.is_some_and(is_too_large).then_some(longest / 2);
-        let space = |it: &Replica| (it.log.sender.group, self.space_of(groups, it));
+        let stored = stored_bytes(memory);
+        let excess = memory.shares().data.map(|most| excess_history(most, stored, history));
+        self.excess_history = excess.unwrap_or(0);
+        self.history_max = (self.excess_history > 0).then_some(longest / 2);
+        let space = |it: &Replica| (it.log.sender.group, self.space_of(groups, memory, it));
         for (group, space) in groups.awake().map(space).collect::<Vec<_>>() {
             groups.get_mut(group).into_iter().for_each(|it| it.state.space = Some(space));
+        }
+        if version >= Version::V4 {
+            want_evictions(groups, memory);
         }
     }
 }
 
-fn history_in_memory(replica: &Replica) -> u64 {
-    replica.machine().summary().history - replica.machine().large_values().history
+/// Returns the memory that counts towards the node's limit for data.
+fn stored_bytes(memory: &MemoryAccount) -> u64 {
+    let usage = memory.total();
+    base::mutant!(BurstCountsAsData, usage.stored, usage.stored + usage.in_flight + usage.unsaved)
 }
 
-/// Returns an upper bound on the size of the large values that are in memory because they have not
-/// been checkpointed yet.
-fn unsaved_bytes(replica: &Replica) -> u64 {
-    replica.machine().large_values().bytes.min(replica.checkpoints.stored.since())
+/// Returns the memory available for background work. The last eighth of the limit is reserved for
+/// client writes.
+pub(crate) fn headroom(memory: &MemoryAccount) -> u64 {
+    memory
+        .shares()
+        .data
+        .map_or(u64::MAX, |most| (most - most / 8).saturating_sub(stored_bytes(memory)))
+}
+
+/// Marks the shards that should evict their idle clients. That is all of them if the records of
+/// clients take up much of this node's memory, and otherwise those that a full node has stopped.
+fn want_evictions(groups: &mut Groups, memory: &MemoryAccount) {
+    let client_bytes = |it: &Replica| it.machine().service().map_or(0, State::client_bytes);
+    let total: u64 = groups.iter().map(|(_, it)| client_bytes(it)).sum();
+    let is_too_much = memory.shares().data.is_some_and(|most| total > most / 8);
+    for replica in groups.all_untouched() {
+        replica.writes.idle_clients.is_eviction_wanted =
+            client_bytes(replica) > 0 && (is_too_much || out_of_memory(replica).is_some());
+    }
+}
+
+/// Returns a group that should write a checkpoint early, because of the large values or the log
+/// that it shares with the other groups.
+///
+/// Each group's own threshold does not bound the log as a whole. That matters for the time that a
+/// restart takes, and for a damaged log, which is read into memory.
+pub(super) fn with_too_much_unsaved(groups: &Groups, memory: &MemoryAccount) -> Option<GroupId> {
+    let idle = groups.iter().filter(|(_, it)| it.checkpoints.is_idle());
+    let (bytes, group) = if memory.should_save_values() {
+        idle.map(|(group, it)| (it.unsaved_bytes(), group)).max()?
+    } else {
+        let since = |it: &Replica| {
+            it.checkpoints.stored.since().saturating_sub(it.checkpoints.cost(it.machine()))
+        };
+        let total: u64 = groups.iter().map(|(_, it)| since(it)).sum();
+        let most = memory.shares().caches(memory.total().stored).max(2 * CHECKPOINT_BYTES);
+        let is_writing = groups.awake().any(|it| it.checkpoints.stored.is_writing());
+        idle.map(|(group, it)| (since(it), group)).max().filter(|_| total > most && !is_writing)?
+    };
+    (bytes > 0).then_some(group)
+}
+
+fn history_in_memory(replica: &Replica) -> u64 {
+    replica.machine().summary().history - replica.machine().large_values().history
 }
 
 /// Returns true if a group's keyspace has more than one shard. If the metadata is unavailable, this

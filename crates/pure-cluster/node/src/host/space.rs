@@ -10,6 +10,7 @@ use crate::disk::account::{PendingWrites, RebuildReservation};
 use crate::disk::space::DiskSpace;
 use crate::event::Action;
 use crate::host::groups::Groups;
+use crate::host::quota::{headroom, with_too_much_unsaved};
 use crate::host::storage::Storage;
 use crate::job::FillCost;
 use crate::job::values::Copies;
@@ -33,7 +34,7 @@ pub(crate) fn measure_space(host: &mut ReplicaHost, now: Time, out: &mut Vec<Act
         .space
         .account
         .forget_caught_up(|group| Some(host.groups.get(group)?.machine().applied()));
-    let compacting = host.quotas.find_compactions(&host.groups, &host.disk.space);
+    let compacting = host.quotas.find_compactions(&host.groups, &host.memory, &host.disk.space);
     // Wake these leaders, because a quiescent leader does not compact.
     for group in compacting {
         host.with_replica(now, out, group, |_, _| ());
@@ -43,15 +44,15 @@ pub(crate) fn measure_space(host: &mut ReplicaHost, now: Time, out: &mut Vec<Act
         .iter()
         .find(|(_, it)| it.checkpoints.can_remove_values(it.machine()))
         .map(|(group, _)| group);
-    let unsaved = host.quotas.with_too_many_unsaved_values(&host.groups);
+    let unsaved = with_too_much_unsaved(&host.groups, &host.memory);
     if let Some(group) =
         unsaved.or(released).or_else(|| with_checkpoint_at_risk(&host.groups, &host.disk))
     {
         host.with_replica(now, out, group, |it, _| it.checkpoints.stored.request());
     }
     let is_heard = |peer| host.net.links.hears(now, peer);
-    host.quotas.tick(&mut host.groups, host.requests.all_growth(), is_heard, out);
-    host.disk.space.account.free_memory = host.quotas.headroom();
+    host.quotas.tick(&mut host.groups, &host.memory, host.version, is_heard, out);
+    host.disk.space.account.free_memory = headroom(&host.memory);
     follow_rebuild(host, now);
     offer_states_to_full_followers(host, now, out);
     follow_default_while_full(host, now);

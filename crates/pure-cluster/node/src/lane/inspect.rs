@@ -3,6 +3,7 @@
 use super::Lane;
 use crate::event::{EncryptionStatus, LinkStatus};
 use crate::pipeline::authorizer::users_are_fresh;
+use crate::request::response::ReplicaMemory;
 use alloc::vec::Vec;
 use base::checksum::hash64;
 use base::{GroupId, Incarnation, Index, NodeId, Revision, Time};
@@ -50,7 +51,13 @@ impl Lane {
     /// Returns the memory that the data and history of all replicas use, in bytes.
     #[must_use]
     pub const fn stored_bytes(&self) -> u64 {
-        self.host.quotas.used()
+        self.host.memory.total().stored
+    }
+
+    /// Measures the memory that the replicas use now, without relying on the memory account.
+    #[must_use]
+    pub fn replica_memory(&self) -> ReplicaMemory {
+        ReplicaMemory { data_max: self.host.memory.shares().data, ..self.host.groups.memory() }
     }
 
     /// Returns the local revision of the keyspace `default`.

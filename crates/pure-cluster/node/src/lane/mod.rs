@@ -44,7 +44,7 @@ use crate::event::{
     AccessConfig, Action, Class, Event, Halt, Note, RequestError, Response, StartStatus,
 };
 use crate::host::ReplicaHost;
-use crate::host::backlog::share_backlog;
+use crate::host::caches::{recount, trim_caches};
 use crate::host::defrag::Defragmentation;
 use crate::host::groups::Selection;
 use crate::host::space::measure_space;
@@ -169,6 +169,7 @@ impl Lane {
             Lifecycle::New => {
                 // Apply the entries that the WAL records as committed before serving any request.
                 self.host.for_replicas(Selection::Awake, now, out, |it, turn| it.replay(turn));
+                recount(&mut self.host);
                 self.lifecycle = Lifecycle::Starting;
                 self.host.follow_metadata(now);
                 if let Some(why) = self.host.halt.take() {
@@ -331,9 +332,10 @@ impl Lane {
         self.detector.on_timeout(&mut self.host, now, out);
         let is_tick = self.host.net.links.tick(now);
         if is_tick {
+            recount(&mut self.host);
             measure_space(&mut self.host, now, out);
             self.defragmentation.complete(&self.host.groups, &mut self.host.requests);
-            share_backlog(&mut self.host, now);
+            self.trim_caches(now);
             self.detector.tick(&mut self.host, now, out);
             self.host.net.tick_passivity(self.may_have_readers());
             self.watches.follow_rebuild(&self.host, now);
@@ -366,6 +368,13 @@ impl Lane {
             self.defragmentation.extend(&self.host.groups, &mut self.host.requests, now, &mut ids);
             self.expire(now, group, &ids, out);
         }
+    }
+
+    fn trim_caches(&mut self, now: Time) {
+        let other_bytes = self.clients.bytes()
+            + self.watches.relayed_bytes()
+            + self.router.remote.part_bytes() as u64;
+        trim_caches(&mut self.host, now, other_bytes);
     }
 
     /// Runs `work` on the ordered connections, and then runs any subrequests that it queued.
@@ -403,12 +412,18 @@ impl Lane {
         if self.host.version > before && self.lifecycle == Lifecycle::Ready {
             out.push(Action::Note(Note::VersionRaised(self.host.version)));
         }
+        if self.host.memory.is_trim_due() {
+            self.trim_caches(now);
+        }
         self.clients.begin_turn_end();
         values::resume(&mut self.host, &mut self.router.remote, now, out);
         values::query_peers(&mut self.host, now, out);
         self.host.for_replicas(Selection::Touched, now, out, Replica::end_turn);
         if self.authorizer.resume_confirmed(&mut self.host, &mut self.subrequests, now) {
             self.run_subrequests(now, out);
+            self.host.for_replicas(Selection::Touched, now, out, Replica::end_turn);
+        }
+        if self.host.resume_writes(now, out) {
             self.host.for_replicas(Selection::Touched, now, out, Replica::end_turn);
         }
         if self.resume_rebuild(now, out) {

@@ -156,7 +156,8 @@ impl Lane {
         let stuck = groups.iter().filter(|(_, it)| it.is_missing_value(&disk.values));
         status.queues.values = disk.values.counts(stored.sum(), stuck.count());
         status.queues.backlog_bytes = groups.backlog_bytes();
-        status.queues.memory = groups.memory();
+        status.queues.request_bytes_max = self.host.requests.bytes_max;
+        status.queues.memory = self.replica_memory();
         status.queues.expensive_reads = self.expensive_reads.count();
         status.queues.part_bytes = self.router.remote.part_bytes();
         Ok(Some(Response::Status(Box::new(status))))
@@ -328,7 +329,7 @@ impl Lane {
                 _ => watches.open(host, authorizer, now, key, open, out),
             },
             Continuation::Poll(group, number) => {
-                watches.on_polled(&host.groups, group, number, served, response, out);
+                watches.on_polled(host, group, number, served, response, out);
             }
             Continuation::Client(id) => {
                 self.with_clients(now, out, |it, cx| it.on_response(cx, id, served, response));

@@ -9,15 +9,14 @@
 //! This lets even a deposed leader confirm that it never proposed a command, in which case the
 //! sender can safely retry with the new leader.
 
-use crate::peer::wire::{CallId, PeerMessage};
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
-use base::{Ballot, NodeId};
+use crate::peer::wire::{CallId, NotProposed, PeerCall, PeerMessage};
+use alloc::collections::{BTreeMap, VecDeque};
+use base::{Ballot, GroupId, Index, NodeId};
 
-/// The maximum number of out-of-order call numbers tracked per sender.
+/// The maximum number of gaps in the call numbers that are tracked per sender.
 const WINDOW_MAX: usize = 8192;
-/// The maximum number of cached responses. A sender needs its response again if the connection was
-/// replaced before the original arrived.
-const RESPONSES_MAX: usize = 4096;
+/// The maximum number of cached responses, for all groups together.
+const RESPONSES_MAX: usize = 16_384;
 /// The maximum number of sender processes tracked.
 const SENDERS_MAX: usize = 256;
 
@@ -28,7 +27,44 @@ pub(crate) struct Duplicates {
     /// real ballot.
     ballot: Ballot,
     taken: ReceivedCalls,
-    responses: VecDeque<(NodeId, CallId, PeerMessage)>,
+}
+
+/// A leader's decision on a forwarded command: its log position, or the reason why it has none.
+pub(crate) type Proposed = Result<(Index, Ballot), NotProposed>;
+
+/// The latest responses to forwarded commands. A sender needs its response again if the connection
+/// was replaced before the original arrived.
+#[derive(Debug, Default)]
+pub(crate) struct ForwardResponses(VecDeque<(GroupId, NodeId, CallId, Proposed)>);
+
+impl ForwardResponses {
+    /// Caches the response to a first delivery, and returns it as a message.
+    pub(crate) fn add(
+        &mut self,
+        group: GroupId,
+        call: PeerCall,
+        proposed: Proposed,
+    ) -> PeerMessage {
+        if self.0.len() >= RESPONSES_MAX {
+            self.0.pop_front();
+        }
+        self.0.push_back((group, call.peer, call.id, proposed));
+        response(call.id, proposed)
+    }
+
+    /// Returns the cached response for a duplicate, or `MaybeProposed` if it was evicted.
+    pub(crate) fn repeat(&self, group: GroupId, call: PeerCall) -> PeerMessage {
+        let call_id = call.id;
+        let found = self.0.iter().rfind(|it| (it.0, it.1, it.2) == (group, call.peer, call_id));
+        found.map_or(PeerMessage::MaybeProposed { call_id }, |it| response(call_id, it.3))
+    }
+}
+
+const fn response(call_id: CallId, proposed: Proposed) -> PeerMessage {
+    match proposed {
+        Ok(place) => PeerMessage::Forwarded { call_id, place },
+        Err(why) => PeerMessage::NotProposed { call_id, why },
+    }
 }
 
 /// The call numbers received from each sender process.
@@ -47,17 +83,19 @@ pub(crate) enum Delivery {
 }
 
 /// A sliding window over one sender's call numbers. Every number up to `floor`, and every number in
-/// `above`, has either been accepted or is permanently rejected (I73).
+/// the ranges `above`, has either been accepted or is permanently rejected (I73).
 ///
 /// ```text
-///   received 1, 2, 5    floor = 2, above = {5}
-///   then 3              floor = 3, above = {5}
-///   then 4              floor = 5, above = {}
+///   received 1, 2, 5    floor = 2, above = {5..=5}
+///   then 3 and 6        floor = 3, above = {5..=6}
+///   then 4              floor = 6, above = {}
 /// ```
 #[derive(Debug, Default)]
 struct CallWindow {
     floor: u64,
-    above: BTreeSet<u64>,
+    /// The first and last number of each range. Under a new leader, a sender's numbers do not start
+    /// at 1, so all of them are above the floor.
+    above: BTreeMap<u64, u64>,
 }
 
 impl Duplicates {
@@ -66,24 +104,7 @@ impl Duplicates {
         if self.ballot != ballot {
             self.ballot = ballot;
             self.taken = ReceivedCalls::default();
-            self.responses = VecDeque::new();
         }
-    }
-
-    /// Caches the response to a first delivery.
-    pub(crate) fn note(&mut self, from: NodeId, call_id: CallId, response: &PeerMessage) {
-        if self.responses.len() >= RESPONSES_MAX {
-            self.responses.pop_front();
-        }
-        self.responses.push_back((from, call_id, response.clone()));
-    }
-
-    /// Returns the cached response for a duplicate, or `MaybeProposed` if the response was
-    /// evicted.
-    pub(crate) fn respond(&self, from: NodeId, call_id: CallId) -> PeerMessage {
-        let mut responses = self.responses.iter().rev();
-        let found = responses.find(|(node, name, _)| (*node, *name) == (from, call_id));
-        found.map_or(PeerMessage::MaybeProposed { call_id }, |(.., response)| response.clone())
     }
 
     /// Records a delivery. Returns [`Delivery::First`] at most once per command.
@@ -112,14 +133,19 @@ impl ReceivedCalls {
 impl CallWindow {
     fn take(&mut self, number: u64) -> bool {
         let floor = base::mutant!(ForwardProposedTwice, self.floor, self.floor.saturating_sub(1));
-        if number <= floor || !self.above.insert(number) {
+        let before = self.above.range(..=number).next_back().map(|(first, last)| (*first, *last));
+        if number <= floor || before.is_some_and(|(_, last)| number <= last) {
             return false;
         }
-        while self.above.remove(&(self.floor + 1)) {
-            self.floor += 1;
+        let last = number.checked_add(1).and_then(|it| self.above.remove(&it)).unwrap_or(number);
+        let first = before.filter(|(_, last)| last + 1 == number).map_or(number, |it| it.0);
+        if first - 1 <= self.floor {
+            self.floor = last;
+        } else {
+            self.above.insert(first, last);
         }
         if self.above.len() > WINDOW_MAX {
-            self.floor = self.above.pop_first().unwrap_or(self.floor);
+            self.floor = self.above.pop_first().map_or(self.floor, |(_, last)| last);
         }
         true
     }
@@ -170,6 +196,15 @@ mod tests {
         );
         assert_eq!(duplicates.take(old, FROM, call_id(2)), Delivery::Unknown);
         assert_eq!(duplicates.take(new, FROM, call_id(2)), Delivery::First);
+    }
+
+    #[test]
+    fn consecutive_numbers_take_no_space_wherever_they_start() {
+        let mut window = CallWindow::default();
+        assert!((1_000..20_000).chain([999, 20_001]).all(|number| window.take(number)));
+        assert_eq!(window.above, [(999, 19_999), (20_001, 20_001)].into());
+        assert!(!window.take(999) && !window.take(19_999) && window.take(20_000));
+        assert_eq!(window.above.len(), 1);
     }
 
     #[test]

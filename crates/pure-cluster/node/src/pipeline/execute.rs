@@ -96,7 +96,7 @@ impl Execution<'_> {
         if body.len() > ENTRY_BYTES_MAX {
             return Err(BadRequest::TooLarge.into());
         }
-        let space = host.quotas.space_of(&host.groups, replica);
+        let space = host.space_of(replica);
         let in_flight = host.requests.growth(group);
         let admission =
             state.filter(|_| is_valid).and_then(|it| it.admit(&command, &space, in_flight));
@@ -117,7 +117,6 @@ impl Execution<'_> {
                     Ok::<(), RequestError>(())
                 });
                 started.ok_or(BadRequest::NoSuchKeyspace)??;
-                host.quotas.on_admitted(growth);
                 host.meter.count(
                     &host.groups,
                     now,
@@ -156,14 +155,13 @@ impl Execution<'_> {
         let growth = body.len() as u64;
         let host = &mut *self.host;
         let replica = host.groups.get(self.group).ok_or(BadRequest::NoSuchKeyspace)?;
-        let space = host.quotas.space_of(&host.groups, replica);
+        let space = host.space_of(replica);
         if replica.machine().service().is_some_and(|it| !it.has_space_for(growth, &space)) {
             return Err(Unavailable::NoSpace.into());
         }
         if host.disk.least_headroom(replica.log.members().voters()) == 0 {
             return Err(Unavailable::NoSpace.into());
         }
-        host.quotas.on_admitted(growth);
         self.propose(body, growth)
     }
 

@@ -521,7 +521,7 @@ impl Checkpointer {
     pub(super) fn on_offer(
         &mut self,
         turn: &mut TurnContext<'_>,
-        log: &ReplicatedLog,
+        log: &mut ReplicatedLog,
         coordinator: &ElectionCoordinator,
         state: &AppliedState,
         from: NodeId,
@@ -553,14 +553,21 @@ impl Checkpointer {
         if !useful || !free || self.is_discarding || makes_space {
             return;
         }
+        let group = log.sender.group;
+        let fetch = Fetch::new(from, offer, turn.group_time);
+        // The leader repeats its offer. The metadata never waits, because every shard depends on it.
+        if group != GroupId::METADATA
+            && !turn.memory.maybe_start_fetch(&mut log.charge, fetch.buffer_bytes())
+        {
+            return;
+        }
         base::sometimes!(CheckpointOffered);
         // A local checkpoint would be older than the fetched one, and would use the same slot.
         self.stored.cancel();
-        let group = log.sender.group;
         let Offer { index, bytes, .. } = offer;
         turn.out.push(Action::Note(Note::Behind { group, index, bytes, from }));
         base::invariant!(I221, !self.fetch.as_ref().is_some_and(Fetch::is_busy));
-        self.fetch = Some(Fetch::new(from, offer, turn.group_time));
+        self.fetch = Some(fetch);
         self.is_for_stuck_state = state.is_stuck;
         self.state_bytes = machine.summary().bytes;
         self.continue_fetch(turn, log, applied);

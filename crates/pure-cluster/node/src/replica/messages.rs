@@ -65,6 +65,13 @@ impl Replica {
                 let why = "the disk has no space for its entries";
                 turn.out.push(Action::Note(Note::Dropped { from, why }));
             }
+            PeerMessage::ProtocolMessage(message)
+                if !log.has_memory_for(turn, message.replicated_entries()) =>
+            {
+                base::sometimes!(EntriesDroppedForMemory);
+                let why = "entries arrive faster than they can be stored";
+                turn.out.push(Action::Note(Note::Dropped { from, why }));
+            }
             PeerMessage::ProtocolMessage(message) => {
                 if let Some(message) =
                     if another { message.for_other_incarnation() } else { Some(message) }
@@ -74,7 +81,7 @@ impl Replica {
             }
             PeerMessage::Forward { call_id, ballot, body } => {
                 let call = PeerCall { peer: from, id: call_id };
-                writes.on_forward(turn, log, &state.machine, call, ballot, &body);
+                writes.on_forward(turn, log, &state.machine, call, ballot, body);
             }
             PeerMessage::Forwarded { call_id, place } => {
                 writes.on_forwarded(log, applied, from, call_id, Some(place));

@@ -38,6 +38,7 @@ pub(crate) mod rollback;
 mod state;
 mod timers;
 pub(crate) mod turn;
+mod usage;
 pub(crate) mod watch;
 pub(crate) mod write;
 
@@ -62,7 +63,6 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::limits::SWEEP_SLICE_MAX;
 use base::{Index, NodeId, RequestId, Time};
-use bytes::Bytes;
 use checkpoints::Checkpointer;
 use consensus::contract::{Input, InputResponse, Lead, Setup};
 use consensus::entry::{Entry, EntryKind, Place};
@@ -194,21 +194,6 @@ impl Replica {
 
             log,
         }
-    }
-
-    /// Submits a command to the group's leader, and later reports the outcome to `owner`. A large
-    /// write is parked while too many large values are in memory waiting for a checkpoint.
-    pub(crate) fn write(&mut self, turn: &mut TurnContext<'_>, owner: WriteOrigin, body: Bytes) {
-        if let WriteOrigin::Client(id) = owner
-            && self.checkpoints.is_far_behind(&self.state.machine)
-            // Use the growth rather than the body size: a put that keeps the existing value has a
-            // small body, but copies the value.
-            && turn.requests.growth_of(id) >= self.state.limits.large_value_bytes as u64
-        {
-            return self.writes.pending.park(owner, body);
-        }
-        self.writes.write(turn, &mut self.log, &self.state.machine, owner, body);
-        self.advance(turn);
     }
 
     /// Steps the protocol and handles its output.
@@ -431,9 +416,13 @@ impl Replica {
     /// Ends a turn: retries parked requests, flushes the batched messages, and serves the reads
     /// that are ready.
     pub(crate) fn end_turn(&mut self, turn: &mut TurnContext<'_>) {
-        if !self.log.dirty {
-            return;
+        if self.log.dirty {
+            self.flush(turn);
         }
+        self.update_charge(turn.memory);
+    }
+
+    fn flush(&mut self, turn: &mut TurnContext<'_>) {
         base::invariant!(I244, self.repairing.is_none() || self.non_voting);
         self.propose_first_entry(turn);
         if !self.non_voting {
@@ -570,9 +559,8 @@ impl Replica {
             .sessions
             .forget(|(origin, _)| matches!(origin, ReadOrigin::Client(id) if expired.contains(id)));
         self.leadership.transfers.retain(|(id, _)| !expired.contains(id));
+        let is_throttled = self.is_throttling(turn);
         let failed = self.writes.forget(expired);
-        let is_throttled =
-            self.log.leader().is_some() && self.checkpoints.is_far_behind(&self.state.machine);
         let unproposed =
             if is_throttled { Unavailable::TooManyRequests } else { Unavailable::NoLeader };
         for id in expired {
@@ -839,7 +827,7 @@ impl Replica {
 
     /// Returns the lengths of this replica's queues.
     pub(crate) fn queues(&self) -> Queues {
-        let (writes_parked, writes_forwarded, writes_placed) = self.writes.pending.waiting();
+        let (writes_parked, writes_forwarded, writes_placed) = self.writes.waiting();
         Queues { writes_parked, writes_forwarded, writes_placed, ..self.watches.queues() }
     }
 

@@ -6,9 +6,11 @@ use crate::disk::stall::Stall;
 use crate::disk::values::ValueLoader;
 use crate::event::{Action, Delays, Halt};
 use crate::peer::connectivity::Connectivity;
+use crate::peer::duplicates::ForwardResponses;
 use crate::peer::outgoing::Outgoing;
 use crate::request::admission::Requests;
 use crate::state::budget::TurnBudget;
+use crate::state::memory::MemoryAccount;
 use alloc::vec::Vec;
 use base::{Index, Lsn, NodeId, Time};
 use journal::wal::Wal;
@@ -34,6 +36,8 @@ pub(crate) struct TurnContext<'a> {
     pub(crate) values: &'a mut ValueLoader,
     pub(crate) space: &'a mut DiskSpace,
     pub(crate) stall: &'a Stall,
+    pub(crate) memory: &'a mut MemoryAccount,
+    pub(crate) forwarded: &'a mut ForwardResponses,
     pub(crate) requests: &'a mut Requests,
     pub(crate) budget: &'a mut TurnBudget,
     pub(crate) delays: &'a mut Delays,

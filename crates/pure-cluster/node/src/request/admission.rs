@@ -28,6 +28,9 @@ use core::time::Duration;
 use metadata::users::Caller;
 use model::{RequestError, Unavailable, UnknownOutcome};
 
+/// The maximum size of a request that may use the last of the memory for requests, in bytes.
+const SMALL_BYTES_MAX: usize = 16 << 10;
+
 /// A response that is ready to send.
 #[derive(Clone, Debug)]
 pub(crate) struct QueuedResponse {
@@ -43,6 +46,8 @@ pub(crate) struct Requests {
     /// The pending requests. `bytes` is the sum of their sizes (I70).
     held: BTreeMap<RequestId, PendingRequest>,
     bytes: usize,
+    /// The limit for `bytes`, which follows the node's memory account.
+    pub(crate) bytes_max: usize,
     /// The total `growth` of the pending requests, per group. Groups with a total of zero are
     /// omitted.
     growth: BTreeMap<GroupId, u64>,
@@ -73,7 +78,7 @@ struct PendingRequest {
 impl Requests {
     /// Creates an empty table in which requests expire after `timeout`.
     pub(crate) fn new(timeout: Duration) -> Self {
-        Self { timeout, ..Self::default() }
+        Self { timeout, bytes_max: REQUEST_BYTES_IN_FLIGHT_MAX, ..Self::default() }
     }
 
     pub(crate) const fn timeout(&self) -> Duration {
@@ -110,7 +115,9 @@ impl Requests {
         group: GroupId,
         bytes: usize,
     ) -> Result<(), RequestError> {
-        if self.held.len() >= REQUESTS_MAX || self.bytes + bytes > REQUEST_BYTES_IN_FLIGHT_MAX {
+        // Large requests leave some memory, so that a bulk writer cannot lock out other clients.
+        let reserve = if bytes > SMALL_BYTES_MAX { self.bytes_max / 8 } else { 0 };
+        if self.held.len() >= REQUESTS_MAX || self.bytes + bytes + reserve > self.bytes_max {
             return Err(Unavailable::TooManyRequests.into());
         }
         if request.deadline <= now {
@@ -145,11 +152,6 @@ impl Requests {
     /// Returns the number of bytes reserved for one pending write.
     pub(crate) fn growth_of(&self, id: RequestId) -> u64 {
         self.held.get(&id).map_or(0, |held| held.growth)
-    }
-
-    /// Returns the number of bytes reserved for pending writes across all groups.
-    pub(crate) fn all_growth(&self) -> u64 {
-        self.growth.values().sum()
     }
 
     /// Finishes a pending request, and queues the response if the client is still waiting.

@@ -579,9 +579,11 @@ pub struct KeyspaceLoad {
 pub struct Queues {
     /// The number of pending requests, at most [`base::limits::REQUESTS_MAX`].
     pub requests: usize,
-    /// The total size of pending requests, at most [`base::limits::REQUEST_BYTES_IN_FLIGHT_MAX`].
+    /// The total size of pending requests, in bytes.
     pub request_bytes: usize,
-    /// The number of writes that are waiting for a leader.
+    /// The limit for `request_bytes`, which depends on the node's free memory.
+    pub request_bytes_max: usize,
+    /// The number of writes that are waiting for a leader or for memory.
     pub writes_parked: usize,
     /// The number of forwarded writes whose log position the leader has not reported yet.
     pub writes_forwarded: usize,
@@ -591,7 +593,7 @@ pub struct Queues {
     pub log_bytes: usize,
     /// The size in bytes of the entries that are kept in memory only for offline or lagging
     /// members. This is limited to roughly [`base::limits::BACKLOG_BYTES`].
-    pub backlog_bytes: usize,
+    pub backlog_bytes: u64,
     /// The number of outgoing messages that are waiting for a log sync.
     pub messages: usize,
     /// The number of open watches.
@@ -605,8 +607,7 @@ pub struct Queues {
     pub watches_stalled: usize,
     /// The number of times that a watch has run out of credit since the lane started.
     pub watch_stalls: u64,
-    /// The size in bytes of the changes that are buffered for watches, at most
-    /// [`base::limits::WATCH_BACKLOG_BYTES_MAX`].
+    /// The size in bytes of the changes that are buffered for watches.
     pub watch_backlog_bytes: u64,
     /// The number of expensive reads that are queued or running in a background job.
     pub expensive_reads: usize,
@@ -627,6 +628,8 @@ pub struct ReplicaMemory {
     pub unsaved_values: u64,
     /// The log entries.
     pub log: u64,
+    /// The limit for `data` and `history` together, or `None` if the node's memory is unknown.
+    pub data_max: Option<u64>,
 }
 
 /// Statistics about the large values that a node stores on disk and loads on demand.

@@ -13,6 +13,7 @@
 
 pub(crate) mod budget;
 pub mod machine;
+pub(crate) mod memory;
 pub(crate) mod read;
 pub mod restore;
 pub(crate) mod timeline;

@@ -51,7 +51,7 @@ fn needs_checkpoint(cluster: &mut Cluster, at: usize, group: GroupId) -> bool {
 fn backlogs(cluster: &mut Cluster) -> Vec<usize> {
     let running: Vec<_> =
         (0..cluster.nodes.len()).filter(|at| cluster.nodes[*at].is_some()).collect();
-    running.into_iter().map(|at| cluster.status(at).queues.backlog_bytes).collect()
+    running.into_iter().map(|at| cluster.status(at).queues.backlog_bytes as usize).collect()
 }
 
 /// Regression test: the logs retained only their tails, so the member fetched a second copy of all

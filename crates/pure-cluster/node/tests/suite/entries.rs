@@ -65,6 +65,14 @@ fn rebuild_steps_keep_their_encoding_and_versions() {
 }
 
 #[test]
+fn evictions_of_clients_keep_their_encoding_and_version() {
+    let body = entry::encode_evict_clients(&Envelope::default(), Index(9));
+    assert!(body.ends_with(&[252, 9]), "{body:?}");
+    let state = any_model::State::new(ServiceKind::Etcd, KeyspaceId::default());
+    assert_eq!(state.since(&body), Some(Version::V4));
+}
+
+#[test]
 fn golden_etcd_entries_are_unchanged() {
     use etcd::{Command, Compare, CompareHow, CompareWith, DeleteRange, RangeQuery, Txn, TxnOp};
     let range = KeyRange::Span { start: "a".into(), end: "b".into() };

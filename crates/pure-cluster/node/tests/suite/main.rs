@@ -34,6 +34,7 @@ mod lost;
 mod many_shards;
 mod matrix;
 mod members;
+mod memory;
 mod moves;
 mod placement;
 mod positions;

@@ -137,7 +137,7 @@ fn a_move_waits_until_both_checkpoints_of_the_new_replica_fit() {
 fn a_move_waits_until_the_new_replica_fits_in_memory() {
     let mut drain = Drain::new();
     restart(&mut drain.cluster, drain.target, |name, seed| BootOptions {
-        data_bytes_max: Some(DATA_BYTES * 5 / 4),
+        memory: crate::harness::data_limit(Some(DATA_BYTES * 5 / 4)),
         ..with_reserve(name, seed)
     });
     drain.assert_waits();

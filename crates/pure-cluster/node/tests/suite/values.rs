@@ -39,7 +39,7 @@ fn small_cache(name: &str, seed: u64) -> BootOptions {
 /// Returns options that limit the memory for reading values to 16 MiB per node.
 fn little_memory(name: &str, seed: u64) -> BootOptions {
     BootOptions {
-        data_bytes_max: Some(16 << 20),
+        memory: crate::harness::data_limit(Some(16 << 20)),
         segment_bytes: 16 << 20,
         ..small_cache(name, seed)
     }
@@ -573,7 +573,7 @@ fn values_are_reencrypted_by_a_conversion_and_a_key_rotation() {
 #[test]
 fn a_node_stores_many_times_its_memory_in_large_values() {
     let mut cluster = Cluster::bootstrapped(1, |name, seed| BootOptions {
-        data_bytes_max: Some(200_000),
+        memory: crate::harness::data_limit(Some(200_000)),
         checkpoint_bytes: 1 << 30,
         ..small_cache(name, seed)
     });

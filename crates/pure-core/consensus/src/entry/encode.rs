@@ -2,7 +2,7 @@
 //!
 //! Numbers are encoded as varints, and a log position as (round, node, index).
 
-use crate::entry::{Entry, EntryKind, Place};
+use crate::entry::{Entry, EntryKind, Place, detach};
 use alloc::vec::Vec;
 use base::codec::{CodecError, Format, Read, Reader, Writer, invalid, write_list};
 use base::limits::{ENTRY_BYTES_MAX, MESSAGE_ENTRIES_MAX};
@@ -94,7 +94,7 @@ pub(crate) fn read_entry(reader: &mut Reader, index: Index) -> Result<Entry, Cod
     if body.len() > ENTRY_BYTES_MAX {
         return invalid("entry length", body.len() as u64);
     }
-    Ok(Entry { index, ballot, kind, log_time, body })
+    Ok(Entry { index, ballot, kind, log_time, body: detach(body) })
 }
 
 /// Reads a varint no greater than [`NUMBER_MAX`]. `what` is the field name to use in the error.

@@ -6,6 +6,7 @@
 pub(crate) mod encode;
 
 use alloc::string::String;
+use base::limits::PROTOCOL_MESSAGE_BYTES_MAX;
 use base::{Ballot, Index};
 use bytes::Bytes;
 use core::fmt;
@@ -48,6 +49,15 @@ base::assert_cost!(Entry, STRUCT_COST);
 /// amount again for spare vector capacity, and the bookkeeping of the allocator and the
 /// reference-counted body.
 pub const ENTRY_COST: usize = 2 * STRUCT_COST + 48;
+
+/// Copies a body out of the network frame in which it arrived, unless it fills most of that frame.
+///
+/// A frame also carries the messages of other groups. If a quiet group kept a slice of it, each of
+/// that group's entries could keep a whole frame in memory without being charged for it.
+#[must_use]
+pub fn detach(body: Bytes) -> Bytes {
+    if body.len() < PROTOCOL_MESSAGE_BYTES_MAX / 2 { Bytes::copy_from_slice(&body) } else { body }
+}
 
 /// An entry in a group's log. Cloning is cheap because the body is reference-counted.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]

@@ -62,10 +62,10 @@ impl Log {
         upto
     }
 
-    /// Returns the memory used by all entries, in bytes.
+    /// Returns the memory used by the committed entries, in bytes.
     #[must_use]
-    pub const fn held_bytes(&self) -> usize {
-        self.held_bytes
+    pub const fn committed_bytes(&self) -> usize {
+        self.held_bytes - self.uncommitted_bytes
     }
 
     /// Returns the size in bytes of the backlog: the entries that are kept only because a lagging
@@ -77,11 +77,8 @@ impl Log {
 
     /// Adds the committed entries up to `upto` to the backlog.
     pub fn extend_backlog(&mut self, upto: Index) {
-        let entries = self.entries.iter_mut().skip(self.backlog_entries);
+        let entries = self.entries.iter().skip(self.backlog_entries);
         for entry in entries.take_while(|entry| entry.index <= upto.min(self.commit)) {
-            // Copy the body. It may be a slice of a network frame or log segment that also contains
-            // other groups' entries, and it would keep that whole buffer alive.
-            entry.body = bytes::Bytes::copy_from_slice(&entry.body);
             self.backlog_entries += 1;
             self.backlog_bytes += entry.cost();
         }

@@ -271,6 +271,11 @@ impl Replica for Paxos {
 }
 
 impl Paxos {
+    /// Returns the memory used by the slots that are accepted but not chosen, in bytes.
+    pub(crate) fn window_bytes(&self) -> usize {
+        self.core.state.window.bytes()
+    }
+
     pub(crate) fn status(&self) -> Status {
         Status {
             last: self.core.state.held,

@@ -85,9 +85,9 @@ impl<T: AsRef<Progress>> PeerMap<T> {
         self.heard(now, timing).filter_map(|(_, known)| known.as_ref().pin()).min()
     }
 
-    /// Returns the lowest match index of any peer.
-    pub(crate) fn min_matched(&self) -> Index {
-        let matched = self.values().map(|known| known.as_ref().matched());
+    /// Returns the lowest match index of any responsive peer.
+    pub(crate) fn min_matched(&self, now: Time, timing: Timing) -> Index {
+        let matched = self.heard(now, timing).map(|(_, known)| known.as_ref().matched());
         matched.min().unwrap_or(Index(u64::MAX))
     }
 

@@ -9,7 +9,7 @@ use base::{Index, Time, mutant, sometimes};
 /// The eviction state of the in-memory log.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Trim {
-    limits: Retention,
+    pub(crate) limits: Retention,
     /// The index of the latest local checkpoint.
     checkpoint: Index,
     /// Entries up to this index may be evicted, unless a follower needs them.
@@ -58,7 +58,8 @@ impl Trim {
     }
 
     /// Evicts the entries that are no longer needed. If the log is over its size limit, also evicts
-    /// committed entries that no follower is known to need.
+    /// committed entries that no responsive follower is known to need. The entries for an absent
+    /// member are only kept as a backlog, which the caller limits across all groups.
     ///
     /// This must only be called in a step that commits nothing, so that the caller has already
     /// received every committed entry.
@@ -69,7 +70,7 @@ impl Trim {
         followers: Option<&PeerMap<T>>,
         log: &mut Log,
     ) {
-        let had = followers.map_or(log.commit(), PeerMap::min_matched);
+        let had = followers.map_or(log.commit(), |all| all.min_matched(now, timing));
         let evictable = self.evictable.max(log.evictable_over(self.limits.held_bytes).min(had));
         let pin = followers.and_then(|all| all.pin(now, timing));
         let upto = pin.map_or(evictable, |pin| pin.min(evictable));
@@ -79,8 +80,6 @@ impl Trim {
         if log.forget(backlog_after.map_or(upto, |end| upto.min(log.evictable(end, self.limits)))) {
             sometimes!(LogTrimmed);
         }
-        // Extend the backlog after evicting, because extending it copies the entries. Under load,
-        // every heartbeat from a member reports a log that is slightly behind.
         if backlog_after.is_some() {
             log.extend_backlog(upto);
         }

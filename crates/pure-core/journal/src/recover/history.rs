@@ -23,6 +23,7 @@ use crate::format::log_start::{GroupSummary, LogStart};
 use crate::format::record::{DecodedRecord, Record, RecordKind, RecordLink, decode};
 use crate::format::slot;
 use crate::recover::error::RecoverError;
+use crate::recover::overflow::{Overflow, Spilled};
 use crate::recover::window::WindowReader;
 use crate::wal::Segment;
 use crate::wal::buffer::Tail;
@@ -74,6 +75,8 @@ pub struct GroupRecovered {
     /// The latest entry at each index, starting at the checkpoint index. There may be gaps, whose
     /// meaning depends on the protocol.
     pub entries: BTreeMap<Index, RecoveredEntry>,
+    /// The entries that are missing from `entries` because of the memory limit.
+    pub spilled: Option<Spilled>,
 }
 
 impl GroupRecovered {
@@ -86,6 +89,8 @@ impl GroupRecovered {
     /// Discards the entries at `index` and above.
     fn cut(&mut self, index: Index) {
         self.entries.split_off(&index);
+        self.spilled.take_if(|it| it.first >= index);
+        self.spilled.iter_mut().for_each(|it| it.is_complete &= it.last < index);
         let below = self.below.filter(|(first, _)| *first < index);
         self.below = below.map(|(first, last)| (first, last.min(index.prev())));
     }
@@ -99,6 +104,8 @@ impl GroupRecovered {
         }
         self.entries = self.entries.split_off(&index);
         self.entries.remove(&index);
+        self.spilled.take_if(|it| it.last <= index);
+        self.spilled.iter_mut().for_each(|it| it.is_complete &= it.first > index);
         let below = self.below.filter(|(_, last)| *last > index);
         self.below = below.map(|(first, last)| (first.max(index.next()), last));
     }
@@ -163,11 +170,12 @@ impl Replay {
 
     /// Replays the records in a file, starting at `offset`, until one is invalid or does not
     /// continue the hash chain. Returns the offset after the last record that was replayed.
-    pub(crate) fn replay(
+    pub(super) fn replay(
         &mut self,
         window: &mut WindowReader<'_>,
         Segment { seal, cipher, .. }: &Segment,
         mut offset: usize,
+        overflow: &mut Overflow<'_>,
     ) -> Result<usize, RecoverError> {
         loop {
             // A record may fail to decode just because it extends past the window, so retry with
@@ -189,7 +197,11 @@ impl Replay {
                         record.body = plain;
                     }
                     self.tail = Tail { lsn: link.lsn, hash };
+                    let is_over = self.keeps(&record) && overflow.on_entry(record.body.len());
                     self.add(link, record);
+                    if is_over {
+                        overflow.spill(window.disk, &mut self.groups, &self.checkpointed);
+                    }
                     offset += stored;
                 }
                 DecodedRecord::Unknown { what, got } => {
@@ -199,6 +211,14 @@ impl Replay {
                 _ => return Ok(offset),
             }
         }
+    }
+
+    /// Returns true if the record is an entry that no checkpoint covers.
+    fn keeps(&self, record: &Record) -> bool {
+        let (RecordKind::Entry { index, .. } | RecordKind::Slot { index, .. }) = record.kind else {
+            return false;
+        };
+        self.checkpointed.get(&record.group).is_none_or(|it| index >= *it)
     }
 
     fn follows(&self, link: &RecordLink) -> bool {

@@ -63,6 +63,7 @@ mod files;
 pub mod fragments;
 pub mod history;
 mod lost_tail;
+pub mod overflow;
 pub mod salvage;
 mod window;
 
@@ -76,8 +77,9 @@ use crate::format::segment;
 use crate::format::segment::{HEAD_BYTES, RetiredSegment, SegmentHead};
 use crate::recover::cut::cut;
 use crate::recover::files::{LogEnd, SegmentFile, list_and_sync};
-use crate::recover::history::{GroupRecovered, Replay};
+use crate::recover::history::{GroupRecovered, RecoveredEntry, Replay};
 use crate::recover::lost_tail::find_missing;
+use crate::recover::overflow::{MemoryLimit, Overflow, Spilled};
 use crate::recover::window::WindowReader;
 use crate::wal::durable_position::DurablePosition;
 use crate::wal::maintenance::Maintenance;
@@ -134,30 +136,30 @@ pub fn recover(
     options: &Options,
     checkpointed: &BTreeMap<GroupId, Index>,
 ) -> Result<Recovered, RecoverError> {
-    let synced = list_and_sync(disk, options.lane)?;
-    let log_start =
-        synced.log_start.as_ref().map(|content| read_log_start(content, options)).transpose()?;
-    let log_start = log_start.unwrap_or_default();
-    let (below, files): (Vec<SegmentFile>, Vec<SegmentFile>) =
-        synced.segments.into_iter().partition(|file| file.number < log_start.number);
-    let mut history = Replay::new(log_start, checkpointed);
-    let mut end: Option<LogEnd> = None;
-    let mut read = 0;
-    while let Some(file) = files.get(read)
-        && let Some(head) = next_head(disk, file, options, end.as_ref(), &history)?
-    {
-        end = Some(replay(disk, file, &head, options, &mut history)?);
-        read += 1;
-    }
-    let later = files.get(read..).unwrap_or_default();
+    recover_within(disk, options, checkpointed, &MemoryLimit::NONE)
+}
+
+/// Like [`recover()`], but leaves out committed entries if they exceed `limit`. See [`overflow`].
+///
+/// # Errors
+///
+/// Fails for the same reasons as [`recover()`].
+pub fn recover_within(
+    disk: &mut dyn Disk,
+    options: &Options,
+    checkpointed: &BTreeMap<GroupId, Index>,
+    limit: &MemoryLimit,
+) -> Result<Recovered, RecoverError> {
+    let ReplayedLog { history, end, below, later } =
+        replay_log(disk, options, checkpointed, Overflow::new(limit, &mut |_, _, _, _| ()))?;
     let position = DurablePosition::read(disk, options)?;
     let vouched = base::mutant!(DurablePositionIgnored, position, None).unwrap_or_default().stored;
-    if let Some(missing) = find_missing(disk, options, &history, vouched, end.as_ref(), later)?
+    if let Some(missing) = find_missing(disk, options, &history, vouched, end.as_ref(), &later)?
         && base::mutant!(CorruptionTakenForTornWrite, true, false)
     {
         return Err(missing);
     }
-    if end.is_none() && files.is_empty() && options.must_exist {
+    if end.is_none() && later.is_empty() && options.must_exist {
         return Err(RecoverError::Gone);
     }
     let position = position.map_or_else(|| DurablePosition::create(disk, options), Ok)?;
@@ -176,6 +178,62 @@ pub fn recover(
         }
         None => begin(disk, options, history),
     }
+}
+
+/// Reads the log again, and calls `visit` in log order for each entry in the `wanted` ranges. The
+/// ranges must come from a call to [`recover_within`] with the same arguments.
+///
+/// # Errors
+///
+/// Fails if the log cannot be read. If it has been damaged since it was recovered, this may also
+/// succeed without visiting every entry.
+pub fn read_spilled(
+    disk: &mut dyn Disk,
+    options: &Options,
+    checkpointed: &BTreeMap<GroupId, Index>,
+    limit: &MemoryLimit,
+    wanted: &BTreeMap<GroupId, Spilled>,
+    mut visit: impl FnMut(&mut dyn Disk, GroupId, Index, RecoveredEntry),
+) -> Result<(), RecoverError> {
+    let mut sink = |disk: &mut dyn Disk, group, spilled: Spilled, entry| {
+        if wanted.get(&group).is_some_and(|it| it.start == spilled.start) {
+            visit(disk, group, spilled.last, entry);
+        }
+    };
+    replay_log(disk, options, checkpointed, Overflow::new(limit, &mut sink)).map(drop)
+}
+
+/// The result of replaying all segments that continue the log.
+struct ReplayedLog {
+    history: Replay,
+    end: Option<LogEnd>,
+    /// The files before the start of the log, and after its end.
+    below: Vec<SegmentFile>,
+    later: Vec<SegmentFile>,
+}
+
+fn replay_log(
+    disk: &mut dyn Disk,
+    options: &Options,
+    checkpointed: &BTreeMap<GroupId, Index>,
+    mut overflow: Overflow<'_>,
+) -> Result<ReplayedLog, RecoverError> {
+    let synced = list_and_sync(disk, options.lane)?;
+    let log_start =
+        synced.log_start.as_ref().map(|content| read_log_start(content, options)).transpose()?;
+    let log_start = log_start.unwrap_or_default();
+    let (below, mut files): (Vec<SegmentFile>, Vec<SegmentFile>) =
+        synced.segments.into_iter().partition(|file| file.number < log_start.number);
+    let mut history = Replay::new(log_start, checkpointed);
+    let mut end: Option<LogEnd> = None;
+    let mut read = 0;
+    while let Some(file) = files.get(read)
+        && let Some(head) = next_head(disk, file, options, end.as_ref(), &history)?
+    {
+        end = Some(replay(disk, file, &head, options, &mut history, &mut overflow)?);
+        read += 1;
+    }
+    Ok(ReplayedLog { history, end, below, later: files.split_off(read) })
 }
 
 fn read_log_start(content: &Bytes, options: &Options) -> Result<LogStart, RecoverError> {
@@ -259,13 +317,14 @@ fn replay(
     head: &SegmentHead,
     options: &Options,
     history: &mut Replay,
+    overflow: &mut Overflow<'_>,
 ) -> Result<LogEnd, RecoverError> {
     let size = file.size.min(head.size);
     let mut segment = Segment::new(head, key_of(file, head, options)?);
     history.recorded = history.recorded.max(head.first.prev());
     history.segment_index.open(head);
     let mut records = WindowReader::new(disk, &file.name, size);
-    segment.offset = history.replay(&mut records, &segment, HEAD_BYTES)? as u64;
+    segment.offset = history.replay(&mut records, &segment, HEAD_BYTES, overflow)? as u64;
     Ok(LogEnd { file: file.name.clone(), size, segment })
 }
 

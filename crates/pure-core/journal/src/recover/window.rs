@@ -19,7 +19,7 @@ const SCAN_BYTES: usize = 1 << 20;
 
 /// A reader that keeps a window of a file in memory.
 pub(crate) struct WindowReader<'a> {
-    disk: &'a mut dyn Disk,
+    pub(super) disk: &'a mut dyn Disk,
     pub(crate) file: String,
     /// The offset at which the file or the requested range ends.
     end: usize,

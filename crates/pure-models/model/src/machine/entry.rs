@@ -3,8 +3,8 @@
 //!
 //! ```text
 //! body       format u8 = 2 | envelope | service u8 | payload
-//! payload    service 0: auth revision v | 253: rebuild step | 254: nothing | 255: rejection
-//!            | otherwise: the data model's command
+//! payload    service 0: auth revision v | 252: index v | 253: rebuild step | 254: nothing
+//!            | 255: rejection | otherwise: the data model's command
 //! rejection  node v | 1 and needed bytes v, or 2 for memory | alarm effect u8
 //! ```
 
@@ -14,6 +14,7 @@ use crate::quota::Rejection;
 use crate::request::envelope::Envelope;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
+use base::Index;
 use base::codec::{Codec, Read, invalid};
 use base::codec::{Reader, Writer};
 use bytes::Bytes;
@@ -24,7 +25,9 @@ const FORMAT: u8 = 2;
 /// The reserved service number for fence entries.
 const FENCE: u8 = 0;
 
-/// The reserved service numbers for rebuild steps, cleared alarms and rejected writes.
+/// The reserved service numbers for evicted clients, rebuild steps, cleared alarms and rejected
+/// writes.
+const EVICT_CLIENTS: u8 = 252;
 const REBUILD: u8 = 253;
 const CLEAR_ALARM: u8 = 254;
 const REJECTION: u8 = 255;
@@ -39,6 +42,9 @@ pub enum Payload<C> {
     Rejection(Rejection),
     /// Clears the space alarm once the shard has free space again.
     ClearAlarm,
+    /// Evicts the clients whose last idempotent write is at or before the given index from the
+    /// deduplication table.
+    EvictClients(Index),
     /// A step in a keyspace rebuild.
     Rebuild(Box<RebuildStep>),
     /// A data model command.
@@ -81,6 +87,14 @@ pub(super) fn encode_clear_alarm(envelope: &Envelope) -> Bytes {
     begin(envelope, CLEAR_ALARM, 0).into()
 }
 
+/// Encodes [`Payload::EvictClients`].
+#[must_use]
+pub fn encode_evict_clients(envelope: &Envelope, upto: Index) -> Bytes {
+    let mut out = begin(envelope, EVICT_CLIENTS, 0);
+    out.put_varint(upto.0);
+    out.into()
+}
+
 fn begin(envelope: &Envelope, service: u8, size_hint: usize) -> Vec<u8> {
     let mut out = Vec::with_capacity(128 + size_hint);
     out.put_u8(FORMAT);
@@ -97,6 +111,7 @@ pub fn decode<M: DataModel>(body: Bytes) -> Read<(Envelope, Payload<M::Command>)
         FENCE => Payload::Fence(reader.varint()?),
         REBUILD => Payload::Rebuild(Codec::take(&mut reader)?),
         CLEAR_ALARM => Payload::ClearAlarm,
+        EVICT_CLIENTS => Payload::EvictClients(Index(reader.varint()?)),
         REJECTION => Payload::Rejection(Rejection::take(&mut reader)?),
         service if service == M::SERVICE => Payload::Command(M::Command::take(&mut reader)?),
         other => return invalid("command service", other),

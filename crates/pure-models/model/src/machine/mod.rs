@@ -32,7 +32,7 @@ use core::time::Duration;
 use entry::Payload;
 use placement::sizing::LogSpace;
 use rebuild::{RebuildState, ShardPhase};
-use sequences::Sequences;
+use sequences::{LastWrite, Sequences};
 
 /// The tag that precedes an encoded [`RebuildState`]. It cannot be confused with a [`Shortage`],
 /// which starts with a nonzero node ID.
@@ -172,7 +172,7 @@ impl<M: DataModel> Machine<M> {
         self.last_work = Meter::VISIT + body.len() as u64;
         let writable = match &payload {
             Payload::Command(command) => self.check_writable(Some(command)),
-            Payload::Rejection(_) => self.check_writable(None),
+            Payload::Rejection(_) | Payload::EvictClients(_) => self.check_writable(None),
             Payload::Fence(_) | Payload::ClearAlarm | Payload::Rebuild(_) => Ok(()),
         };
         if let (ShardPhase::Sealed, Payload::Command(command)) = (self.rebuild.phase, &payload)
@@ -192,6 +192,12 @@ impl<M: DataModel> Machine<M> {
             }
             Payload::ClearAlarm => {
                 self.shortage = None;
+                Ok(None)
+            }
+            Payload::EvictClients(upto) => {
+                self.last_work += self.sequences.bytes_held();
+                let evicted = self.sequences.evict_idle(upto);
+                self.on_evicted(&evicted);
                 Ok(None)
             }
             Payload::Rejection(rejection) if envelope.auth_revision >= self.fence => {
@@ -319,17 +325,38 @@ impl<M: DataModel> Machine<M> {
         if let Some(number) = number.filter(|_| mutant!(ErrorNotCached, true, response.is_ok())) {
             let evicted =
                 self.sequences.record(number, envelope.user_since, self.applied, &response);
-            self.rebuild.has_evicted |= !evicted.is_empty() && self.rebuild.rebuild > Index::ZERO;
+            self.on_evicted(&evicted);
             if let Some(tracker) = self.catch_up.tracker_mut() {
-                // Every shard has a copy of an inherited write. Evicting ours must not delete a
-                // newer write that the client has since made to another shard.
-                let own = evicted.iter().filter(|it| !it.is_inherited()).map(|it| it.client);
-                for ClientId { user, id } in own.chain([number.client]) {
-                    tracker.record(ItemId::Client { user, id });
-                }
+                let ClientId { user, id } = number.client;
+                tracker.record(ItemId::Client { user, id });
             }
         }
         if is_dropped { Err(UnknownOutcome::OutcomeLost.into()) } else { Ok(response) }
+    }
+
+    /// Records evictions from the deduplication table, for a rebuild that is in progress.
+    fn on_evicted(&mut self, evicted: &[LastWrite<M::Response>]) {
+        self.rebuild.has_evicted |= !evicted.is_empty() && self.rebuild.rebuild > Index::ZERO;
+        if let Some(tracker) = self.catch_up.tracker_mut() {
+            // Every shard has a copy of an inherited write. Evicting ours must not delete a newer
+            // write that the client has since made to another shard.
+            let own = evicted.iter().filter(|it| !it.is_inherited());
+            for ClientId { user, id } in own.map(|it| it.client) {
+                tracker.record(ItemId::Client { user, id });
+            }
+        }
+    }
+
+    /// Returns an entry for the leader to propose in order to evict the clients that have not
+    /// written since the index `upto`, if there are any.
+    pub fn eviction_of_clients(&self, upto: Index) -> Option<Bytes> {
+        (self.rebuild.phase == ShardPhase::Open && self.sequences.has_idle(upto))
+            .then(|| entry::encode_evict_clients(&self.own_envelope(), upto))
+    }
+
+    /// Returns the accounted size of the deduplication table, in bytes.
+    pub const fn client_bytes(&self) -> u64 {
+        self.sequences.bytes_held()
     }
 
     /// Skips the entry at `index`, which does not contain a command.
@@ -353,7 +380,9 @@ impl<M: DataModel> Machine<M> {
     #[must_use]
     pub fn needed_space(&self, body: &Bytes) -> Option<LogSpace> {
         self.decode(body).ok().map(|(_, payload)| match payload {
-            Payload::Fence(_) | Payload::ClearAlarm => LogSpace::Compactions,
+            Payload::Fence(_) | Payload::ClearAlarm | Payload::EvictClients(_) => {
+                LogSpace::Compactions
+            }
             // Every rejected idempotent write adds one of these entries to the log.
             Payload::Rejection(_) => LogSpace::Deletions,
             Payload::Rebuild(step) if step.needs_no_space() => LogSpace::Deletions,
@@ -368,6 +397,7 @@ impl<M: DataModel> Machine<M> {
     pub fn since(&self, body: &Bytes) -> Option<Version> {
         self.decode(body).ok().map(|(_, payload)| match payload {
             Payload::Fence(_) | Payload::Rejection(_) | Payload::ClearAlarm => Version::V1,
+            Payload::EvictClients(_) => Version::V4,
             Payload::Rebuild(step) => step.since(),
             Payload::Command(command) => command.since(),
         })

@@ -10,6 +10,9 @@
 //! When it is full, it evicts the least recently active client of the user with the largest share.
 //! Activity is measured by log index, so all replicas evict the same clients.
 //!
+//! These limits apply to each shard. A node with many shards may not have the memory for all of
+//! their tables, so a leader can also evict idle clients through the log.
+//!
 //! An evicted client gets a gap error. It must then start over with a new client ID, and treat the
 //! outcome of its in-flight command as unknown. This means that only a client's very first command
 //! could ever be applied twice. To rule that out, a client can start with a harmless command that
@@ -291,6 +294,19 @@ impl<R: Response> Sequences<R> {
             self.forget(client);
         }
         evicted
+    }
+
+    /// Evicts the clients whose last write is at or before `upto`. Returns their last writes.
+    pub(super) fn evict_idle(&mut self, upto: Index) -> Vec<LastWrite<R>> {
+        let idle: Vec<_> = self.clients.iter().filter(|it| it.index <= upto).cloned().collect();
+        idle.iter().for_each(|it| self.forget(it.client));
+        idle
+    }
+
+    /// Returns true if any client's last write is at or before `upto`.
+    pub(super) fn has_idle(&self, upto: Index) -> bool {
+        let oldest = |user| self.recency.iter_from(&Age { user, ..Age::default() }).next();
+        self.shares.iter().filter_map(|it| oldest(it.user)).any(|it| it.index <= upto)
     }
 
     fn user_over_limit(&self, writer: u64) -> Option<u64> {

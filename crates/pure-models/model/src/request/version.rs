@@ -17,6 +17,8 @@ impl Version {
     pub const V2: Self = Self(2);
     /// The formats of release 0.3.
     pub const V3: Self = Self(3);
+    /// The formats of release 0.4.
+    pub const V4: Self = Self(4);
     /// The oldest version that this build can run at, which is the newest version of the previous
     /// release.
     pub const OLDEST: Self = Self::V2;

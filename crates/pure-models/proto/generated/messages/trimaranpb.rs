@@ -417,6 +417,18 @@ pub struct KeyspacesResponse {
     /// The largest copy for which the node that answers has room. Release 0.1 does not tell this.
     #[prost(message, optional, tag = "15")]
     pub spare: ::core::option::Option<CopySize>,
+    /// The memory for data on the node that answers. Absent if its memory limit is unknown.
+    #[prost(message, optional, tag = "16")]
+    pub memory: ::core::option::Option<DataMemory>,
+}
+/// The memory that a member uses for the keys, values and history of all its shards, in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DataMemory {
+    #[prost(uint64, tag = "1")]
+    pub used: u64,
+    /// The share of the member's memory limit that is for data.
+    #[prost(uint64, tag = "2")]
+    pub limit: u64,
 }
 /// What replicas take on a member that does not have them yet, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -5,6 +5,7 @@ use crate::hardware::disk::{Crash, Moment, SimDisk};
 use crate::hardware::keys;
 use crate::params::{DiskParams, Encryption, Params};
 use base::cipher::MasterKeys;
+use base::memory::MemoryShares;
 use base::prng::Prng;
 use base::{ClusterId, GroupId, Index, NodeId, Time};
 use consensus::entry::Entry;
@@ -46,6 +47,9 @@ pub(crate) struct Host {
     pub(crate) paused: Time,
     /// For each group, the index up to which the entries applied by this process have been checked.
     checked: BTreeMap<GroupId, Index>,
+    /// The entries up to those indexes that have been collected for the checkers, but not passed to
+    /// them yet.
+    unchecked: Vec<(GroupId, Entry)>,
     /// A crash that will happen at the given moment.
     pub(crate) pending_crash: Option<(Crash, Moment)>,
     /// The last state hash that this process reported for each group, with its index.
@@ -123,6 +127,7 @@ impl Host {
             awake: false,
             paused: Time::ZERO,
             checked: BTreeMap::new(),
+            unchecked: Vec::new(),
             pending_crash: None,
             shown: BTreeMap::new(),
             armed: None,
@@ -236,6 +241,7 @@ impl Host {
         self.armed = None;
         self.pending_crash = None;
         self.checked.clear();
+        self.unchecked.clear();
         self.shown.clear();
         self.paused = Time::ZERO;
         self.halted = false;
@@ -314,11 +320,20 @@ impl Host {
         if is_short {
             lane.step(now, Event::ShortTurn, actions);
         }
-        self.inbox.drain(..).for_each(|event| lane.step(now, event, actions));
-        lane.step(now, Event::TurnEnd, actions);
+        // A node that is short of memory may evict an entry in the turn in which it applied it.
+        let evicts_early = self.options.memory != MemoryShares::UNLIMITED;
+        let Self { inbox, checked, unchecked, .. } = self;
+        let mut step = |lane: &mut Lane, event| {
+            if evicts_early && matches!(event, Event::Timeout | Event::TurnEnd) {
+                collect_applied(lane, checked, unchecked);
+            }
+            lane.step(now, event, actions);
+        };
+        inbox.drain(..).for_each(|event| step(lane, event));
+        step(lane, Event::TurnEnd);
         if !is_short && lane.has_postponed_work(now) {
-            lane.step(now, Event::Resume, actions);
-            lane.step(now, Event::TurnEnd, actions);
+            step(lane, Event::Resume);
+            step(lane, Event::TurnEnd);
         }
     }
 
@@ -326,16 +341,8 @@ impl Host {
     /// checkpoint.
     pub(crate) fn applied_entries(&mut self, mut visit: impl FnMut(GroupId, &Entry)) {
         let Some(lane) = &self.lane else { return };
-        for group in groups(lane) {
-            let Some(applied) = lane.applied(group) else { continue };
-            let checked = self.checked.insert(group, applied).unwrap_or_default();
-            // If a shard was moved off this node and back again, its replica starts from the
-            // beginning.
-            let from = if checked <= applied { checked.0 } else { 0 };
-            let entries =
-                (from + 1..=applied.0).filter_map(|index| lane.entry(group, Index(index)));
-            entries.for_each(|entry| visit(group, entry));
-        }
+        collect_applied(lane, &mut self.checked, &mut self.unchecked);
+        self.unchecked.drain(..).for_each(|(group, entry)| visit(group, &entry));
     }
 
     /// Returns a group's applied index as of this process's last turn.
@@ -382,8 +389,24 @@ impl Host {
     }
 }
 
-fn groups(lane: &Lane) -> impl Iterator<Item = GroupId> {
+pub(crate) fn groups(lane: &Lane) -> impl Iterator<Item = GroupId> {
     [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(lane.local_shards())
+}
+
+/// Appends the entries that were applied after the indexes in `checked`, and advances those.
+fn collect_applied(
+    lane: &Lane,
+    checked: &mut BTreeMap<GroupId, Index>,
+    entries: &mut Vec<(GroupId, Entry)>,
+) {
+    for group in groups(lane) {
+        let Some(applied) = lane.applied(group) else { continue };
+        let checked = checked.insert(group, applied).unwrap_or_default();
+        // If a shard was moved off this node and back again, its replica starts from the beginning.
+        let from = if checked <= applied { checked.0 } else { 0 };
+        let new = (from + 1..=applied.0).filter_map(|index| lane.entry(group, Index(index)));
+        entries.extend(new.map(|entry| (group, entry.clone())));
+    }
 }
 
 /// Returns the peer URL of a machine.
@@ -412,7 +435,7 @@ fn options(params: &Params, node: usize) -> BootOptions {
         timing: Timing { heartbeat: params.heartbeat, election: params.election },
         request_timeout: params.request_timeout,
         quota: params.quota,
-        data_bytes_max: None,
+        memory: params.memory,
         keep_history: params.keep_history,
         keep_revisions: None,
         listed_as: None,

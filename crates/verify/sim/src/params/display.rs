@@ -68,6 +68,9 @@ impl Params {
             format!("a checkpoint after {} of log", size(self.checkpoint_bytes)),
             format!("compaction removes {} per turn", count(self.sweep_per_turn, "change")),
         ];
+        if self.memory != base::memory::MemoryShares::UNLIMITED {
+            items.push(format!("{} of working memory", size(self.memory.working)));
+        }
         items.extend(self.quota.map(|bytes| format!("quota {}", size(bytes))));
         items.extend(self.keep_history.map(|time| format!("history retained for {time:.1?}")));
         if self.large_value_bytes < base::limits::LARGE_VALUE_BYTES {

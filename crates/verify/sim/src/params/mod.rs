@@ -12,6 +12,7 @@ mod space;
 mod startup;
 mod theme;
 
+use base::memory::MemoryShares;
 use base::prng::Prng;
 pub use clients::ClientsParams;
 pub use consensus::kind::ProtocolKind;
@@ -241,6 +242,8 @@ pub struct Params {
     pub large_value_bytes: usize,
     /// The size of the cache for on-disk values, in bytes.
     pub cache_bytes: u64,
+    /// The shares of each node's memory.
+    pub memory: MemoryShares,
     /// The maximum number of compacted changes that a keyspace removes per turn.
     pub sweep_per_turn: usize,
     /// A keyspace's work budget per turn. With a budget of 1, each turn handles one entry or read
@@ -464,6 +467,7 @@ impl Params {
             backlog_bytes: 0,
             large_value_bytes: base::limits::LARGE_VALUE_BYTES,
             cache_bytes: base::limits::CACHE_BYTES,
+            memory: MemoryShares::UNLIMITED,
             sweep_per_turn: one_of(prng, &[1, 10, 2_048]),
             work_per_turn: base::limits::WORK_PER_TURN,
             read_work_inline: base::limits::READ_WORK_INLINE,
@@ -579,6 +583,17 @@ impl Params {
         if seed >= 100 && seed % 7 >= 5 {
             self.backlog_bytes = base::limits::BACKLOG_BYTES;
         }
+    }
+
+    /// Gives the nodes so little memory that they must evict entries and throttle writes, for two of
+    /// five seeds from 100 onward, in every theme.
+    pub(crate) const fn choose_memory(&mut self, seed: u64) {
+        let working = match seed % 5 {
+            2 if seed >= 100 => 16 << 10,
+            4 if seed >= 100 => 64 << 10,
+            _ => return,
+        };
+        self.memory = MemoryShares { data: None, working };
     }
 
     /// Returns the number of initial members. The other machines stay empty until a new member

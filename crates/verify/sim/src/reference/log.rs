@@ -22,6 +22,9 @@ pub struct Logged<C> {
     pub repeats: Option<usize>,
 }
 
+/// The violation for an eviction of idle clients. No run has enough clients to justify one.
+pub(crate) const EVICTION: &str = "the leader evicted clients although they used little memory";
+
 /// A client's last idempotent write.
 #[derive(Default)]
 struct LastWrite {
@@ -47,6 +50,7 @@ pub fn commands<M: DataModel>(entries: &[AppliedEntry]) -> Result<Vec<Logged<M::
             }
             _ if envelope.auth_revision < fence => continue,
             Payload::ClearAlarm | Payload::Rebuild(_) => continue,
+            Payload::EvictClients(_) => return Err(EVICTION.into()),
             Payload::Rejection(_) => None,
             Payload::Command(command) => Some(command),
         };

@@ -109,6 +109,9 @@ impl Options {
             params.choose_values_on_disk(self.seed);
             params.choose_backlog(self.seed);
         }
+        if self.scenario.is_none() {
+            params.choose_memory(self.seed);
+        }
         params.choose_space_script(self.seed);
         params.count_equally();
         params.fault_time = self.time.unwrap_or(params.fault_time);

@@ -2,6 +2,7 @@
 //! have applied and reported.
 
 use crate::check::online::agree::AgreementChecker;
+use crate::check::online::memory::MemoryChecker;
 use crate::check::online::replicas::{ReplicaCountChecker, VoterCountChecker};
 use crate::check::online::retransmission::RetransmissionChecker;
 use crate::hardware::host::Host;
@@ -23,6 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) struct Invariants {
     pub(crate) logs: AppliedLogs,
     pub(crate) agreement: AgreementChecker,
+    pub(crate) memory: MemoryChecker,
     /// Only enabled in high-latency runs.
     pub(crate) retransmission: Option<RetransmissionChecker>,
     /// Checks the replica counts of shards whose replication factor is fixed.
@@ -46,6 +48,7 @@ impl Invariants {
         Self {
             logs: AppliedLogs::default(),
             agreement: AgreementChecker::default(),
+            memory: MemoryChecker::new(params.memory),
             retransmission: params.is_far().then(RetransmissionChecker::default),
             replicas: ReplicaCountChecker::default(),
             voters: VoterCountChecker::default(),

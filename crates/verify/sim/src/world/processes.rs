@@ -39,6 +39,7 @@ impl World {
                 }
                 let found = host.checkpoints.on_start(&report).filter(|_| !misread);
                 self.violations.extend(found);
+                self.check_memory(node);
                 self.hosts.nodes.remove(&before);
                 self.hosts.nodes.insert(id, node);
                 if let Some(recorder) = self.recorder.replicas.as_mut().filter(|_| before != id) {

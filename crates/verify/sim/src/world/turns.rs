@@ -40,6 +40,7 @@ impl World {
         host.recovered_at = remembers.then(|| host.recovered_at.unwrap_or(now));
         host.turn(now, self.params.has_short_turns && host.inbox.len() == 1, &mut actions);
         let pending_crash = host.pending_crash.take_if(|(_, moment)| *moment == Moment::InTurn);
+        self.check_memory(node);
         self.counts.turns += 1;
         self.counts.steps += steps;
         self.trace(Traced::Turn, &[node as u64, actions.len() as u64], || {
@@ -63,6 +64,11 @@ impl World {
             Some((crash, _)) => self.crash_now(node, crash),
             None => self.hosts.arm(&mut self.scheduler, node),
         }
+    }
+
+    pub(super) fn check_memory(&mut self, node: usize) {
+        let lane = self.hosts.at(node).lane.as_ref();
+        self.violations.extend(lane.and_then(|it| self.invariants.memory.check(node, it)));
     }
 
     fn attack(&mut self, node: usize) {

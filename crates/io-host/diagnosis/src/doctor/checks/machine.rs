@@ -2,8 +2,8 @@
 
 use super::disks::{SLOW_SECONDS, STALLING_SECONDS};
 use crate::doctor::finding::{Finding, Found, Severity};
-use crate::memory::{needed_for, quota_for};
 use crate::size::size;
+use base::memory::MemoryShares;
 use placement::sizing::DataSize;
 use std::time::Duration;
 
@@ -176,14 +176,14 @@ pub(super) fn files(machine: &MachineFacts) -> Found {
 pub(super) fn memory(machine: &MachineFacts) -> Found {
     let memory = machine.memory?;
     let quota = machine.quota;
-    one((memory < needed_for(quota)).then(|| {
+    one((memory < MemoryShares::limit_for(quota)).then(|| {
         let problem = format!("only {} of memory is available", size(memory));
         let impact = format!(
             "a full quota of {} requires {} of memory, unless most of the data is in large values",
             size(quota),
-            size(needed_for(quota))
+            size(MemoryShares::limit_for(quota))
         );
-        let hint = match quota_for(memory) {
+        let hint = match MemoryShares::data_for(memory) {
             0 => "add more memory".to_owned(),
             quota => format!("start every member with --quota-backend-bytes {quota}"),
         };

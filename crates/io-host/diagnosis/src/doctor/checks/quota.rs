@@ -3,8 +3,9 @@
 use crate::cluster_status::DEFAULT;
 use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Finding, Found, Severity};
-use crate::memory::{needed_for, quota_for};
+use crate::memory::LowMemory;
 use crate::size::size;
+use base::memory::MemoryShares;
 use proto::cause::condition::MemberCondition;
 use proto::trimaranpb::{Held, Keyspace};
 use std::collections::BTreeSet;
@@ -194,23 +195,32 @@ pub(super) fn quota(cluster: &ClusterFacts) -> Found {
     Some(findings)
 }
 
-/// Reports members whose machine or cgroup does not have enough memory for their data.
+/// Reports members whose data has almost filled their memory, or could do so within its quota.
 ///
 /// The estimate assumes that `default` grows to its quota while the other shards stay the same
 /// size. It also assumes that the proportion of large values, which are kept on disk, does not
 /// change.
 pub(super) fn memory(cluster: &ClusterFacts) -> Found {
     let mut findings = Vec::new();
+    let low = LowMemory::find(&cluster.health);
     for (node, status) in cluster.responding() {
         let id = node.member.id;
         let name = node.name();
+        if let Some(low) = low.iter().find(|it| it.id == id) {
+            let impact = "at the limit, its shards reject writes that need more space";
+            let deletion = QuotaUsage::of(cluster).deletion();
+            let hint = format!("{deletion}, add a member, or restart {name} with more memory");
+            findings.push(Severity::Warning.finding(low.to_string(), impact, hint));
+            continue;
+        }
         let limit = cluster.metrics.get(&id)?.memory_limit? as u64;
         let shards = cluster.health.cluster_status.as_ref().map_or(0, |it| it.bytes_at(id));
         let with_shards =
             |bytes: i64| u64::try_from(bytes).unwrap_or_default().saturating_add(shards);
         let on_disk = cluster.metrics.get(&id)?.on_disk.unwrap_or_default();
         let in_memory = (1.0 - on_disk / with_shards(status.db_size_in_use).max(1) as f64).max(0.0);
-        let needed = |bytes: i64| needed_for((with_shards(bytes) as f64 * in_memory) as u64);
+        let needed =
+            |bytes: i64| MemoryShares::limit_for((with_shards(bytes) as f64 * in_memory) as u64);
         if limit >= needed(status.db_size_quota) {
             continue;
         }
@@ -225,13 +235,14 @@ pub(super) fn memory(cluster: &ClusterFacts) -> Found {
             "{name} is limited to {limit_text} of memory, but needs {needed} to reach its \
                  quota"
         );
-        let hint =
-            match ((quota_for(limit) as f64 / in_memory.max(0.01)) as u64).saturating_sub(shards) {
-                0 => "add more memory".to_owned(),
-                quota => format!(
-                    "add more memory, or start every member with --quota-backend-bytes {quota}"
-                ),
-            };
+        let hint = match ((MemoryShares::data_for(limit) as f64 / in_memory.max(0.01)) as u64)
+            .saturating_sub(shards)
+        {
+            0 => "add more memory".to_owned(),
+            quota => {
+                format!("add more memory, or start every member with --quota-backend-bytes {quota}")
+            }
+        };
         findings.push(severity.finding(
             problem,
             "writes will be rejected before the quota is reached",
@@ -345,6 +356,20 @@ mod tests {
         assert!(found.hint.ends_with("--quota-backend-bytes 213909504"), "{found:?}");
         assert_eq!(with(768 << 20, 600 << 20).unwrap().severity, Severity::Warning);
         assert_eq!(memory(&cluster(nodes(1))), None, "the limit is unknown");
+    }
+
+    #[test]
+    fn a_member_whose_data_has_almost_filled_its_memory_is_reported() {
+        let with = |used| {
+            let mut cluster = cluster(nodes(1));
+            cluster.metrics.get_mut(&1).unwrap().memory_limit = Some(1e12);
+            let usage = proto::trimaranpb::DataMemory { used, limit: 8_000_000 };
+            cluster.health.cluster_status.get_or_insert_default().memory.insert(1, usage);
+            memory(&cluster).unwrap().pop().map(|it| it.problem)
+        };
+        assert_eq!(with(6_999_999), None);
+        let expected = "n1 uses 7.0 MB of the 8.0 MB of memory that it has for data";
+        assert_eq!(with(7_000_000).as_deref(), Some(expected));
     }
 
     #[test]

@@ -187,7 +187,19 @@ async fn respond(
     let joining = status.non_voting || status.cannot_vote && status.leader.is_some();
     let own = own_report(dispatcher, held).await;
     let spare = status.spare.map(|it| wire::CopySize { disk: it.disk, memory: it.memory });
-    Ok(wire::KeyspacesResponse { keyspaces, drained, current, joining, rebuild, spare, ..own })
+    let usage = status.queues.memory;
+    let memory =
+        usage.data_max.map(|limit| wire::DataMemory { used: usage.data + usage.history, limit });
+    Ok(wire::KeyspacesResponse {
+        keyspaces,
+        drained,
+        current,
+        joining,
+        rebuild,
+        spare,
+        memory,
+        ..own
+    })
 }
 
 /// Reports this node's replicas, listeners and encryption state.

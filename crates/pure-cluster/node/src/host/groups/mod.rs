@@ -192,8 +192,8 @@ impl Groups {
     }
 
     /// Returns the memory used by all log backlogs, in bytes.
-    pub(crate) fn backlog_bytes(&self) -> usize {
-        self.iter().map(|(_, it)| it.log.protocol().backlog_bytes()).sum()
+    pub(crate) fn backlog_bytes(&self) -> u64 {
+        self.iter().map(|(_, it)| it.log.protocol().backlog_bytes() as u64).sum()
     }
 
     /// Estimates the memory used by all replicas, apart from the state of the metadata group.
@@ -204,9 +204,8 @@ impl Groups {
             let live = machine.live_size().small;
             memory.data += live;
             memory.history += machine.size().small.saturating_sub(live);
-            let logged = replica.checkpoints.stored.unsaved_value_bytes();
-            memory.unsaved_values += machine.large_values().bytes.min(logged);
-            memory.log += replica.log.protocol().held_bytes() as u64;
+            memory.unsaved_values += replica.unsaved_bytes();
+            memory.log += replica.log.memory_bytes();
         }
         memory
     }
@@ -246,6 +245,12 @@ impl Groups {
     /// Returns all replicas without waking them.
     pub(crate) fn all_mut(&mut self) -> impl Iterator<Item = &mut Replica> {
         self.touch_all();
+        self.all.replicas.iter_mut().map(Box::as_mut)
+    }
+
+    /// Returns all replicas without marking them as touched. Only use this for changes that do not
+    /// create work.
+    pub(crate) fn all_untouched(&mut self) -> impl Iterator<Item = &mut Replica> {
         self.all.replicas.iter_mut().map(Box::as_mut)
     }
 

@@ -37,7 +37,8 @@ use journal::keyring::Keyring;
 use journal::quarantine;
 use journal::record::Owner;
 use journal::recover::fragments::read_fragments;
-use journal::recover::{RecoverError, Recovered, recover};
+use journal::recover::overflow::{MemoryLimit, Spilled};
+use journal::recover::{RecoverError, Recovered, recover_within};
 use journal::wal::Options;
 
 /// The readable parts of each group's logs.
@@ -53,6 +54,7 @@ pub(super) struct LogOpener<'a> {
     /// True if the data directory had a log before, so that a missing log counts as damage.
     pub(super) must_exist: bool,
     pub(super) on_damage: OnDamage<'a>,
+    pub(super) limit: &'a MemoryLimit,
 }
 
 /// The policy for handling a damaged log.
@@ -71,6 +73,10 @@ pub(super) struct OpenedLog {
     /// The stable state of each group that can start. The logs of the other groups remain in
     /// `recovered`.
     pub(super) stables: BTreeMap<GroupId, Stable>,
+    /// The entries that are missing from `stables` because they did not fit in `limit`. See
+    /// [`super::replay`].
+    pub(super) spilled: BTreeMap<GroupId, Spilled>,
+    pub(super) limit: MemoryLimit,
     /// The shards that have no usable checkpoint while the log is also under repair.
     pub(super) damaged_shards: BTreeSet<GroupId>,
     /// The log state and vote of every group that appears in the log.
@@ -126,7 +132,8 @@ impl LogOpener<'_> {
         owner: Owner,
         states: &BTreeMap<GroupId, Restored>,
     ) -> Result<(GroupLogs, Vec<String>), BootError> {
-        let checkpointed = states.iter().map(|(group, it)| (*group, it.place.index)).collect();
+        let checkpointed =
+            states.iter().map(|(group, it)| (*group, it.checkpoint_index())).collect();
         let found =
             read_fragments(disk, &self.options(owner), &checkpointed).map_err(BootError::Disk)?;
         let logs = readable_logs(found.fragments).map_err(|(group, it)| BootError::Log {
@@ -167,7 +174,7 @@ impl LogOpener<'_> {
         Ok(all)
     }
 
-    fn options(self, owner: Owner) -> Options {
+    pub(super) fn options(self, owner: Owner) -> Options {
         let Self { segment_bytes, must_exist, .. } = self;
         Options { owner, lane: 0, segment_bytes, must_exist, keys: self.keys.clone() }
     }
@@ -198,7 +205,20 @@ impl LogOpener<'_> {
         states: &mut BTreeMap<GroupId, Restored>,
     ) -> Result<OpenedLog, BootError> {
         let held = states.iter().map(|(group, it)| (*group, it.place.index)).collect();
-        let (mut recovered, owner) = self.recover(disk, owner, &held)?;
+        let mut limit = self.limit.clone();
+        let (mut recovered, owner) = loop {
+            let (recovered, owner) = self.recover(disk, owner, &held, &limit)?;
+            // Any log that is in doubt is judged, and kept, with all of its entries.
+            let groups = recovered.groups.iter().filter(|(_, it)| it.spilled.is_some());
+            let doubtful = groups.filter(|(group, it)| !self.may_spill(**group, it, states));
+            let mut doubtful: BTreeSet<_> = doubtful.map(|(group, _)| *group).collect();
+            if doubtful.is_empty() {
+                break (recovered, owner);
+            }
+            limit.exempt.append(&mut doubtful);
+        };
+        let spilled = recovered.groups.iter().filter_map(|(group, it)| Some((*group, it.spilled?)));
+        let spilled = spilled.collect();
         let repairing = quarantine::marked(disk).map_err(BootError::Disk)?;
         let mut retained_votes = BTreeMap::new();
         for (group, found) in &recovered.groups {
@@ -252,12 +272,31 @@ impl LogOpener<'_> {
             recovered,
             owner,
             stables,
+            spilled,
+            limit,
             damaged_shards,
             retained_votes,
             repairing,
             last_peers: Vec::new(),
             skipped,
         })
+    }
+
+    /// Returns true if the spilled entries of a group directly continue its checkpoint.
+    fn may_spill(
+        self,
+        group: GroupId,
+        found: &GroupRecovered,
+        states: &BTreeMap<GroupId, Restored>,
+    ) -> bool {
+        let Some((state, spilled)) = states.get(&group).zip(found.spilled) else { return false };
+        let newest = state.stored.newest();
+        let protocol = state.protocol.unwrap_or(self.protocol);
+        let installed = newest.and_then(|it| it.installed);
+        (newest.is_some() || group == GroupId::DEFAULT)
+            && spilled.is_complete
+            && spilled.first == state.place.index.next()
+            && continuity(protocol, found, state.place, installed) == Continuity::Continues
     }
 
     /// Recovers the WAL.
@@ -270,19 +309,20 @@ impl LogOpener<'_> {
         disk: &mut dyn Disk,
         owner: Owner,
         held: &BTreeMap<GroupId, Index>,
+        limit: &MemoryLimit,
     ) -> Result<(Recovered, Owner), BootError> {
-        let mut found = recover(disk, &self.options(owner), held);
+        let mut found = recover_within(disk, &self.options(owner), held, limit);
         if !self.must_exist
             && let Err(RecoverError::Foreign { owner: former, .. }) = found
         {
-            let as_former = recover(disk, &self.options(former), held);
+            let as_former = recover_within(disk, &self.options(former), held, limit);
             if former.cluster == owner.cluster && former.node == owner.node {
                 return Ok((as_former.map_err(BootError::Recover)?, former));
             }
             if as_former.is_ok_and(|it| it.report.records == 0) {
                 disk.sync(DiskOp::remove(NON_VOTING_FILE)).map_err(BootError::Disk)?;
                 journal::names::remove_data(disk).map_err(BootError::Disk)?;
-                found = recover(disk, &self.options(owner), held);
+                found = recover_within(disk, &self.options(owner), held, limit);
             }
         }
         Ok((found.map_err(BootError::Recover)?, owner))
@@ -361,7 +401,9 @@ fn stable(
         base::sometimes!(LogVoidAtBoot);
         return Ok(Stable { vote: found.vote.map(|(_, body)| body), ..empty });
     }
-    with_log(empty, kind, found).map_err(|it| bad(it.index, it.why))
+    // The rest of this position is filled in once the spilled entries have been applied.
+    let base = found.spilled.map_or(base, |it| Place { index: it.last, ..base });
+    with_log(Stable { base, ..empty }, kind, found).map_err(|it| bad(it.index, it.why))
 }
 
 #[cfg(test)]
@@ -393,6 +435,7 @@ mod tests {
             below: None,
             committed: Index::ZERO,
             entries: [(Index(entry_at), entry)].into(),
+            spilled: None,
         };
         continuity(kind, &found, Place { ballot, index: Index(5) }, installed.map(Index))
     }

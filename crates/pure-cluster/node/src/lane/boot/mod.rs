@@ -11,7 +11,8 @@
 //!    mistaken for damage.
 //! 3. Restore each group from its newest intact checkpoint.
 //! 4. Recover the WAL. A torn write at the end is discarded, and a damaged log is quarantined for
-//!    [repair](crate#repairing-a-damaged-log).
+//!    [repair](crate#repairing-a-damaged-log). If the log does not fit in memory, its committed
+//!    entries are applied as they are read.
 //! 5. Create a replica for each group from its checkpoint, its vote and its remaining log entries.
 //!
 //! # New data directories
@@ -35,6 +36,7 @@ mod log;
 mod members;
 mod origin;
 mod rejoin;
+mod replay;
 mod resolve;
 mod stopped;
 mod v1;
@@ -62,6 +64,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use base::cipher::MasterKeys;
+use base::memory::MemoryShares;
 use base::{ClusterId, GroupId, Incarnation, Index, NodeId, Time};
 use bytes::Bytes;
 use checkpoints::restore_all;
@@ -79,6 +82,7 @@ use journal::identity::{self, Identity};
 pub use journal::keyring::FILE as KEY_FILE;
 use journal::keyring::Keyring;
 use journal::record::Owner;
+use journal::recover::overflow::MemoryLimit;
 use log::{LogOpener, OnDamage, OpenedLog};
 use members::MemberSources;
 use metadata::bootstrap::{Bootstrap, MemberSpec};
@@ -148,8 +152,8 @@ pub struct BootOptions {
     pub request_timeout: Duration,
     /// The default keyspace quota for data and history, in bytes. `None` means unlimited.
     pub quota: Option<u64>,
-    /// The memory limit for all shards on this node combined, in bytes. `None` means unlimited.
-    pub data_bytes_max: Option<u64>,
+    /// The shares of the node's memory limit.
+    pub memory: MemoryShares,
     /// The retention period for history. `None` keeps history until a client compacts it.
     pub keep_history: Option<Duration>,
     /// The number of revisions to retain, as an alternative to a retention period.
@@ -177,7 +181,7 @@ pub struct BootOptions {
     /// The size at which a value is stored on disk instead of in memory (see
     /// [`base::limits::LARGE_VALUE_BYTES`]). It must be the same on all nodes.
     pub large_value_bytes: usize,
-    /// The size of the large value cache, in bytes.
+    /// The size of the large value cache, in bytes. It shrinks while the node needs the memory.
     pub cache_bytes: u64,
     /// The number of compacted changes to free in each turn.
     pub sweep_per_turn: usize,
@@ -249,14 +253,14 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
         .as_ref()
         .map_or(Incarnation(options.incarnation.max(1)), |known| known.owner.incarnation);
     let owner = Owner { cluster, node: me, incarnation };
-    let mut states = restore_all(disk, &owner, &keys)?;
     let sources =
         MemberSources { bootstrap: &bootstrap, known_peers: options.known_peers.as_deref() };
     let segment_bytes = options.segment_bytes;
     let must_exist = known.is_some() && !rejoins;
     let on_damage = OnDamage::Repair(sources);
-    let opener = LogOpener { keys: &keys, protocol, segment_bytes, must_exist, on_damage };
-    let mut log = opener.open(disk, owner, &mut states)?;
+    let limit = &replay_limit(options);
+    let opener = LogOpener { keys: &keys, protocol, segment_bytes, must_exist, on_damage, limit };
+    let (mut log, mut states) = load(disk, opener, owner, options.large_value_bytes)?;
     let owner = log.owner;
     let quarantined = opener.quarantined_shards(disk, &mut log, &states)?;
     let non_voting = if known.is_none() && bootstrap.members.len() > 1 {
@@ -311,6 +315,35 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     Ok(Booted { lane, cluster, me, incarnation, protocol, peers, report, damaged })
 }
 
+/// Returns the limit for the log entries that are in memory at once during a startup. It is the part
+/// of the caches' memory that remains however much data the entries add.
+fn replay_limit(BootOptions { memory, .. }: &BootOptions) -> MemoryLimit {
+    let bytes = base::mutant!(RestartLoadsWholeLog, memory.caches(u64::MAX), u64::MAX);
+    // The metadata is applied by the lane, which first checks that it supports the cluster version.
+    MemoryLimit { bytes, exempt: [GroupId::METADATA].into() }
+}
+
+/// Restores the checkpoints and opens the log.
+fn load(
+    disk: &mut dyn Disk,
+    opener: LogOpener<'_>,
+    owner: Owner,
+    large_value_bytes: usize,
+) -> Result<(OpenedLog, BTreeMap<GroupId, Restored>), BootError> {
+    let mut limit = opener.limit.clone();
+    loop {
+        let opener = LogOpener { limit: &limit, ..opener };
+        let mut states = restore_all(disk, &owner, opener.keys)?;
+        let mut log = opener.open(disk, owner, &mut states)?;
+        let mut failed =
+            replay::apply_spilled(disk, opener, &mut log, &mut states, large_value_bytes)?;
+        if failed.is_empty() {
+            return Ok((log, states));
+        }
+        limit.exempt.append(&mut failed);
+    }
+}
+
 /// Marks value chunks whose files are missing as damaged, so that the node does not report itself
 /// healthy and the repair starts immediately.
 fn find_missing_values(disk: &mut dyn Disk, host: &mut ReplicaHost) -> Result<(), BootError> {
@@ -360,8 +393,9 @@ fn report(log: &OpenedLog, states: &BTreeMap<GroupId, Restored>) -> String {
         line.push_str(&format!("; {skipped}"));
     }
     for (group, state) in states {
-        if state.place.index > Index::ZERO {
-            line.push_str(&format!("; {group} from a checkpoint at {}", state.place.index));
+        let index = state.checkpoint_index();
+        if index > Index::ZERO {
+            line.push_str(&format!("; {group} from a checkpoint at {index}"));
         }
         if repairing.is_none() && stables.get(group).is_some_and(|it| it.restore_unwritten) {
             line.push_str(&format!("; the log of {group} now starts at its checkpoint"));
@@ -448,7 +482,7 @@ fn assemble(
     };
     let groups = Groups::new(groups);
     let files = ValueFiles::new(owner, &keys);
-    let values = ValueLoader::new(files, options.cache_bytes, options.data_bytes_max);
+    let values = ValueLoader::new(files, options.cache_bytes, options.memory);
     let shards = ShardReconciler::new(
         retained_votes,
         recovered.groups,
@@ -473,6 +507,7 @@ fn replica_factory(owner: Owner, protocol: ProtocolKind, options: &BootOptions) 
         retention: retention(options),
         backlog_bytes: backlog_bytes(options),
         space: space_limits(options),
+        memory: options.memory,
         limits: Limits {
             service: model::Limits {
                 session_ttl_min: session_ttl_min(options.timing.election),
@@ -492,7 +527,6 @@ fn replica_factory(owner: Owner, protocol: ProtocolKind, options: &BootOptions) 
 const fn space_limits(options: &BootOptions) -> SpaceLimits {
     SpaceLimits {
         quota: options.quota,
-        data_bytes: options.data_bytes_max,
         reserve_bytes: options.reserve_bytes,
         has_retention: options.keep_history.is_some(),
     }
@@ -507,9 +541,9 @@ fn retention(options: &BootOptions) -> Retention {
 }
 
 /// Returns the memory budget for entries that lagging members still need. It is capped by the
-/// checkpoint threshold, and by half the memory limit so that there is space left for the data.
+/// checkpoint threshold.
 fn backlog_bytes(options: &BootOptions) -> usize {
-    let most = options.checkpoint_bytes.min(options.data_bytes_max.unwrap_or(u64::MAX) / 2);
+    let most = options.checkpoint_bytes;
     let written = options.backlog_bytes.min(usize::try_from(most).unwrap_or(usize::MAX));
     // Allow for the overhead of an entry on top of the value that it writes.
     written + written / 16

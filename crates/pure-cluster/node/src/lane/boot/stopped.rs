@@ -17,6 +17,7 @@ use journal::checkpoint::ValueFiles;
 use journal::disk::Disk;
 use journal::record::Owner;
 use journal::recover::RecoverError;
+use journal::recover::overflow::MemoryLimit;
 
 /// The contents of a stopped node's data directory.
 #[derive(Debug)]
@@ -51,7 +52,9 @@ pub fn read_groups(
     let keys = journal::keys::read(disk, master_keys).map_err(BootError::Keys)?;
     let mut states = restore_all(disk, &owner, &keys)?;
     let on_damage = OnDamage::Skip;
-    let opener = LogOpener { keys: &keys, protocol, segment_bytes, must_exist: true, on_damage };
+    let limit = &MemoryLimit::NONE;
+    let opener =
+        LogOpener { keys: &keys, protocol, segment_bytes, must_exist: true, on_damage, limit };
     // Read the fragments first, because opening the log erases anything that looks like a torn
     // write.
     let (mut logs, mut ignored) = opener.readable_logs(disk, owner, &states)?;

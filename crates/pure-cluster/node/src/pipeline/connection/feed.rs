@@ -142,6 +142,11 @@ impl Feed {
         Some(change)
     }
 
+    /// Returns the memory used by the watches and the unprocessed changes, in bytes.
+    pub(super) fn bytes(&self) -> u64 {
+        self.change_bytes + self.subscriptions.bytes() as u64
+    }
+
     fn add_change(&mut self, change: Change) {
         self.change_bytes += change.bytes();
         self.changes.push_back(change);
@@ -149,7 +154,8 @@ impl Feed {
 
     /// Records that changes were deferred to a later turn. Returns true if the backlog is too large
     /// or too old.
-    pub(super) fn on_delayed(&mut self, now: Time, election_timeout: Duration) -> bool {
+    pub(super) fn on_delayed(&mut self, now: Time, host: &ReplicaHost) -> bool {
+        let election_timeout = host.election_timeout();
         let is_waiting =
             |it: &Delay| self.changes.front().is_some_and(|first| first.revision() <= it.upto);
         let new = Delay { upto: self.known, waited: Duration::ZERO, counted: now };
@@ -157,7 +163,7 @@ impl Feed {
         // Cap each interval, so that a process pause is not mistaken for overload.
         delay.waited += now.since(delay.counted).min(election_timeout);
         delay.counted = now;
-        self.change_bytes > CHANGE_BYTES_MAX
+        self.change_bytes > CHANGE_BYTES_MAX.min(super::buffer_bytes_max(host))
             || delay.waited >= election_timeout * DELAY_TIMEOUTS_MAX
     }
 

@@ -56,11 +56,15 @@ use session::SessionKeeper;
 /// unsent bytes.
 const WINDOW_BYTES: u64 = 256 << 10;
 
-/// Limits on unsent bytes, checked whenever an event is sent. A connection is closed if it exceeds
-/// the first limit. If all connections together exceed the second, a connection is closed as soon
-/// as it exceeds its window.
+/// The limit on a connection's unsent bytes, above which it is closed when an event is sent. If all
+/// connections together exceed [`buffer_bytes_max`], the limit is only the window.
 const UNSENT_BYTES_MAX: u64 = 64 << 20;
-const ALL_UNSENT_BYTES_MAX: u64 = 256 << 20;
+
+/// Returns the limit for the events that all connections have not sent, and for the changes that
+/// they have not processed. Exceeding it closes connections, so it always fits a large transaction.
+fn buffer_bytes_max(host: &ReplicaHost) -> u64 {
+    host.memory.change_bytes_max().max(16 << 20)
+}
 
 /// The number of election timeouts without a leader after which new sessions are rejected
 /// immediately. A session that has been waiting this long is abandoned unless the node knows of a
@@ -365,7 +369,7 @@ impl Clients {
                 Some(Next::Change(change)) => self.notify(cx, keyspace, &change, None),
                 Some(Next::Response(id, response)) => self.respond(cx, id, response),
                 Some(Next::Later) => {
-                    is_shedding = ends_turn && feed.on_delayed(cx.now, cx.host.election_timeout());
+                    is_shedding = ends_turn && feed.on_delayed(cx.now, cx.host);
                     if !is_shedding {
                         self.needs_turn = true;
                         return;
@@ -399,8 +403,11 @@ impl Clients {
             };
             let key =
                 key.get_or_insert_with(|| KeyRange::One(Bytes::copy_from_slice(change.key())));
-            let most =
-                if self.unsent > ALL_UNSENT_BYTES_MAX { WINDOW_BYTES } else { UNSENT_BYTES_MAX };
+            let most = if self.unsent > buffer_bytes_max(cx.host) {
+                WINDOW_BYTES
+            } else {
+                UNSENT_BYTES_MAX
+            };
             let is_sent = match notice {
                 Notice::Detached => Err(CloseReason::Detached),
                 _ if *unsent > most => Err(CloseReason::EventsLost),
@@ -435,6 +442,9 @@ impl Clients {
         self.catch_up(cx, id, shown);
         let Some(client) = self.all.get_mut(&id) else { return };
         if let Some(feed) = self.feeds.get_mut(&client.keyspace) {
+            // The watches displace the caches.
+            let watch_bytes = cx.host.memory.request_bytes_max();
+            feed.subscriptions.limit(watch_bytes);
             feed.subscriptions.on_response(id, client.queue.query(), &mut response);
         }
         if let Some(held) = response.held_session() {
@@ -543,6 +553,11 @@ impl Clients {
     /// Returns the total number of watches.
     pub(crate) fn watches(&self) -> usize {
         self.feeds.values().map(|feed| feed.subscriptions.count()).sum()
+    }
+
+    /// Returns the memory used by the connections' watches and pending events, in bytes.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.unsent + self.feeds.values().map(Feed::bytes).sum::<u64>()
     }
 
     /// Returns the response to [`Body::Watches`].

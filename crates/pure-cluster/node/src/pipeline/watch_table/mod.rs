@@ -370,17 +370,24 @@ impl WatchTable {
         Ok(None)
     }
 
+    /// Returns the size of the changes that relays have buffered, in bytes.
+    pub(crate) fn relayed_bytes(&self) -> u64 {
+        let mut queues = Queues::default();
+        self.relays.count(&mut queues);
+        queues.watch_backlog_bytes
+    }
+
     /// Handles the response to a relay's poll.
     pub(crate) fn on_polled(
         &mut self,
-        groups: &Groups,
+        ReplicaHost { groups, memory, .. }: &ReplicaHost,
         group: GroupId,
         number: u64,
         served: Option<Served>,
         response: Response,
         out: &mut Vec<Action>,
     ) {
-        let bytes_max = self.relays.backlog_share();
+        let bytes_max = self.relays.backlog_share(memory.change_bytes_max());
         let Some(relay) = self.relays.touch(group).filter(|it| it.awaits(number)) else { return };
         let why = match (served, response) {
             (_, Response::Changes(changes)) if is_unknown_fence(groups.users(), changes.fence) => {

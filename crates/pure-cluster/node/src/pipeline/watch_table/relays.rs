@@ -16,10 +16,6 @@ use base::limits::WATCH_BACKLOG_BYTES_MAX;
 use base::time::earliest;
 use base::{GroupId, Index, NodeId, Time, WatchKey};
 
-/// The total size in bytes of the changes that relays may buffer. Unlike the backlog of a local
-/// replica, these changes do not share memory with any local history.
-const RELAY_BACKLOG_BYTES_MAX: u64 = 4 * WATCH_BACKLOG_BYTES_MAX;
-
 /// The maximum number of concurrent history reads across all relays. Each relay may also have up to
 /// two polls in flight.
 const HISTORY_READS_MAX: usize = 256;
@@ -78,9 +74,9 @@ impl Relays {
         self.all.keys().copied()
     }
 
-    /// Returns the number of bytes that each relay may buffer.
-    pub(super) fn backlog_share(&self) -> u64 {
-        (RELAY_BACKLOG_BYTES_MAX / self.all.len().max(1) as u64).min(WATCH_BACKLOG_BYTES_MAX)
+    /// Returns the number of bytes that each relay may buffer, if the node has `budget` for all.
+    pub(super) fn backlog_share(&self, budget: u64) -> u64 {
+        (budget / self.all.len().max(1) as u64).min(WATCH_BACKLOG_BYTES_MAX)
     }
 
     /// Retries failed polls, and drops relays that have no watches left. Returns the watches that

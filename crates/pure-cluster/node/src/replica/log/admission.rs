@@ -1,4 +1,5 @@
-//! Decides whether a follower that is low on disk space accepts new entries from its leader.
+//! Decides whether a follower that is low on disk space or memory accepts new entries from its
+//! leader.
 //!
 //! All groups on a node share one WAL, which writes records in order. If one record has to wait for
 //! a segment that does not fit on the disk, it blocks every record behind it. That includes votes,
@@ -41,6 +42,15 @@ impl ReplicatedLog {
         }
         turn.space.account.on_entries_rejected(group, last.index, bytes);
         false
+    }
+
+    /// Charges the memory account for these entries and returns true, unless earlier entries must
+    /// be stored or applied first. The leader resends them when it notices the loss.
+    pub(crate) fn has_memory_for(&mut self, turn: &mut TurnContext<'_>, entries: &[Entry]) -> bool {
+        let bytes = entries.iter().map(|it| it.cost() as u64).sum();
+        entries.is_empty()
+            || self.sender.group == GroupId::METADATA
+            || turn.memory.maybe_accept_entries(&mut self.charge, bytes)
     }
 
     fn has_space_for_entries(

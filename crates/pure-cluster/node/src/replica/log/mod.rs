@@ -33,7 +33,8 @@ use crate::peer::wire::PeerMessage;
 use crate::replica::log::state::{LogState, RetainedVote};
 use crate::replica::log::unapplied::Unapplied;
 use crate::replica::turn::TurnContext;
-use alloc::collections::BTreeMap;
+use crate::state::memory::Charge;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use base::consistency::Freshness;
 use base::{Ballot, Incarnation, Index, Lsn, NodeId, RequestId, Time};
@@ -74,6 +75,12 @@ pub(crate) struct ReplicatedLog {
     pub(crate) lead_since: Time,
     /// The LSN of this replica's latest write.
     written: Lsn,
+    /// The last LSN and the size of the entries of each step, until they are durable.
+    /// `unsynced_bytes` is the sum of those sizes.
+    unsynced: VecDeque<(Lsn, u64)>,
+    unsynced_bytes: u64,
+    /// The replica's charge in the node's memory account.
+    pub(crate) charge: Charge,
     /// The durable LSN that was last reported to the protocol.
     reported: Lsn,
     proposals: u64,
@@ -125,6 +132,9 @@ impl ReplicatedLog {
             lead: Lead { ballot: status.ballot, leader: status.leader },
             lead_since: now,
             written: Lsn::ZERO,
+            unsynced: VecDeque::new(),
+            unsynced_bytes: 0,
+            charge: Charge::new(sender.group),
             reported: Lsn::ZERO,
             proposals: 0,
             pending_bytes_max,
@@ -162,6 +172,14 @@ impl ReplicatedLog {
             return Err(Rejection::Busy);
         }
         self.submit(turn, |id| Input::Propose { id, kind, body })
+    }
+
+    /// Records that a write had to wait for memory. If this leader's disk has hung, that memory is
+    /// never released, and it must transfer its leadership.
+    pub(super) fn on_queue_full(&mut self, turn: &TurnContext<'_>) {
+        if self.unsynced_bytes > 0 {
+            self.queue_full.get_or_insert((turn.group_time, turn.wal.durable()));
+        }
     }
 
     /// Steps the protocol with an input that it accepts or rejects synchronously.
@@ -202,10 +220,12 @@ impl ReplicatedLog {
         self.has_output = false;
         let Sender { group, era, .. } = self.sender;
         let incarnation = self.record_incarnation;
+        let mut appended = 0;
         for write in self.outbox.writes.drain(..) {
             match &write {
                 Write::Entry { entry, .. } | Write::Slot { entry, .. } => {
-                    on_entry(entry.body.len())
+                    appended += entry.cost() as u64;
+                    on_entry(entry.body.len());
                 }
                 Write::Vote { ballot, body } => {
                     self.retained.promise = Some((*ballot, body.clone()))
@@ -223,6 +243,11 @@ impl ReplicatedLog {
                     turn.wal.release_when_durable(group, index);
                 }
             }
+        }
+        if appended > 0 {
+            turn.memory.on_appended(appended);
+            self.unsynced.push_back((self.written, appended));
+            self.unsynced_bytes += appended;
         }
         let in_step = turn.wal.last_lsn() == self.outbox.lsn;
         base::invariant!(I74, in_step, "the WAL and the protocol assigned different LSNs");
@@ -287,8 +312,35 @@ impl ReplicatedLog {
     pub(super) fn on_durable(&mut self, turn: &mut TurnContext<'_>) {
         if self.waits_for_disk() && self.reported < turn.durable {
             self.reported = turn.durable;
+            while let Some((_, bytes)) = self.unsynced.pop_front_if(|it| it.0 <= turn.durable) {
+                self.unsynced_bytes -= bytes;
+            }
             self.step(turn, Input::Durable(turn.durable));
         }
+    }
+
+    /// Returns the size of the entries that are waiting for a WAL write, in bytes.
+    pub(super) const fn unsynced_bytes(&self) -> u64 {
+        self.unsynced_bytes
+    }
+
+    /// Returns the memory used by all entries, in bytes. Unapplied entries that are still in the
+    /// protocol's log share their memory with it.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        let committed = (self.protocol.committed_bytes() as u64).max(self.unapplied.bytes());
+        committed + self.protocol.uncommitted_bytes() as u64
+    }
+
+    /// See [`Protocol::limit_held`].
+    pub(crate) fn limit_held(&mut self, group_time: Time, bytes: usize) {
+        base::invariant!(I74, !self.has_output);
+        self.protocol.limit_held(group_time, bytes);
+    }
+
+    /// Evicts the backlog, and all but `bytes` of the other entries. See [`Protocol::evict`].
+    pub(crate) fn evict(&mut self, bytes: usize) {
+        base::invariant!(I74, !self.has_output);
+        self.protocol.evict(bytes + self.protocol.uncommitted_bytes());
     }
 
     pub(crate) fn waits_for_disk(&self) -> bool {

@@ -13,6 +13,9 @@ use base::{Ballot, Index, Time};
 use consensus::entry::Entry;
 use core::time::Duration;
 
+/// The number of entries for which an empty queue keeps memory.
+const CAPACITY: usize = 16;
+
 /// A queue of consecutive committed entries, starting right after the applied index.
 #[derive(Default, Debug)]
 pub(crate) struct Unapplied {
@@ -30,6 +33,10 @@ impl Unapplied {
         self.entries.push_back((entry, now));
     }
 
+    pub(crate) const fn bytes(&self) -> u64 {
+        self.bytes as u64
+    }
+
     pub(crate) fn first(&self) -> Option<&Entry> {
         self.entries.front().map(|(entry, _)| entry)
     }
@@ -43,6 +50,9 @@ impl Unapplied {
         let (entry, since) = self.entries.pop_front()?;
         self.taken_since.get_or_insert(since);
         self.bytes -= entry.cost();
+        if self.entries.is_empty() {
+            self.entries.shrink_to(CAPACITY);
+        }
         Some(entry)
     }
 

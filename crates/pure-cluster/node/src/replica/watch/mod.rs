@@ -31,7 +31,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use any_model::{Change, Events, Filter, State};
 use base::GroupId;
-use base::limits::{WATCH_BACKLOG_BYTES_MAX, WATCH_BATCH_REVISIONS_MAX};
+use base::limits::WATCH_BATCH_REVISIONS_MAX;
 use base::{RequestId, Revision, Time, WatchKey, sometimes};
 use cohorts::{CohortBatch, CohortId, Cohorts, WatchCursor};
 use feeds::{FeedId, Feeds};
@@ -261,9 +261,22 @@ impl Watches {
             watches: self.open.len(),
             watches_stalled: self.stalled,
             watch_stalls: self.stalls,
-            watch_backlog_bytes: self.feeds.bytes() + self.polls.bytes(),
+            watch_backlog_bytes: self.backlog_bytes(),
             ..Queues::default()
         }
+    }
+
+    /// Returns the size of the changes that are buffered for watches and for polls, in bytes.
+    pub(crate) fn backlog_bytes(&self) -> u64 {
+        self.feeds.bytes() + self.polls.bytes()
+    }
+
+    /// Limits the changes that are buffered for watches, and those for polls, and returns the size
+    /// of what remains. The two buffers share their changes.
+    pub(crate) fn limit_backlog(&mut self, bytes_max: u64) -> u64 {
+        self.polls.limit(bytes_max);
+        self.feeds.shrink_to(bytes_max, &self.cohorts);
+        self.backlog_bytes()
     }
 
     /// Passes new changes in the state to the matching watches. Must be called after each applied
@@ -275,7 +288,7 @@ impl Watches {
             let mut matched = Vec::new();
             let read = state.each_change(from, |change| {
                 self.polls.on_change(&change);
-                self.on_change(change, WATCH_BACKLOG_BYTES_MAX, &mut matched);
+                self.on_change(change, self.polls.bytes_max, &mut matched);
             });
             if read.is_err() {
                 self.skip_to(newest);

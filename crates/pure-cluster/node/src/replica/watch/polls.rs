@@ -36,7 +36,7 @@ pub(crate) struct PollConditions {
 }
 
 /// The nodes that are relaying the changes of one group.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Polls {
     /// The subscribed nodes. There is at most one entry per member.
     nodes: BTreeMap<NodeId, Subscriber>,
@@ -44,8 +44,21 @@ pub(crate) struct Polls {
     /// subscribers.
     recent: VecDeque<Change>,
     complete_from: Revision,
-    /// The accounted size of `recent` in bytes, which is at most [`WATCH_BACKLOG_BYTES_MAX`].
+    /// The accounted size of `recent` in bytes, which is at most `bytes_max`.
     bytes: u64,
+    pub(super) bytes_max: u64,
+}
+
+impl Default for Polls {
+    fn default() -> Self {
+        Self {
+            nodes: BTreeMap::new(),
+            recent: VecDeque::new(),
+            complete_from: Revision::ZERO,
+            bytes: 0,
+            bytes_max: WATCH_BACKLOG_BYTES_MAX,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -106,6 +119,12 @@ impl Polls {
         }
     }
 
+    /// Changes the size limit of the buffer.
+    pub(super) fn limit(&mut self, bytes_max: u64) {
+        self.bytes_max = bytes_max;
+        self.drop_before(Revision::ZERO);
+    }
+
     /// Records that the state has skipped the changes before `next`.
     pub(super) fn skip_to(&mut self, next: Revision) {
         self.drop_before(next);
@@ -121,7 +140,7 @@ impl Polls {
     /// within its limit.
     fn drop_before(&mut self, end: Revision) {
         while let Some(first) = self.recent.front()
-            && (first.revision() < end || self.bytes > WATCH_BACKLOG_BYTES_MAX)
+            && (first.revision() < end || self.bytes > self.bytes_max)
         {
             self.bytes -= CHANGE_COST + first.bytes();
             self.complete_from = first.revision().next();

@@ -9,8 +9,10 @@
 //! A leader also rejects commands while it is far behind in applying entries, so that overload
 //! cannot build up an unbounded queue.
 
+mod idle_clients;
 pub(crate) mod numbered;
 pub(crate) mod pending;
+mod throttle;
 
 use super::log::ReplicatedLog;
 use super::log::pending_changes::reason_to_reject;
@@ -19,16 +21,17 @@ use crate::event::{RequestError, Response};
 use crate::peer::duplicates::{Delivery, Duplicates};
 use crate::peer::wire::{CallId, NotProposed, PeerCall, PeerMessage};
 use crate::replica::turn::TurnContext;
+use crate::replica::write::idle_clients::IdleClients;
 use crate::replica::write::numbered::UnappliedWrites;
 use crate::replica::write::pending::{WriteOrigin, WriteOutcome, Writes};
 use crate::state::machine::GroupMachine;
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use base::limits::{ENTRY_BYTES_MAX, SWEEP_PAUSE};
 use base::{Ballot, Index, NodeId, RequestId, Time};
 use bytes::Bytes;
 use consensus::contract::Rejection;
-use consensus::entry::{Entry, EntryKind};
+use consensus::entry::{ENTRY_COST, Entry, EntryKind, detach};
 use model::{BadRequest, Version};
 
 /// The number of election timeouts after which a housekeeping command with an unknown outcome is
@@ -43,6 +46,9 @@ pub(crate) struct WritePath {
     pub(super) pending: Writes,
     /// The writes whose outcome has just become known.
     pub(super) outcomes: Vec<WriteOutcome>,
+    /// The client writes that are waiting for memory, oldest first.
+    throttled: VecDeque<(RequestId, Bytes)>,
+    pub(crate) idle_clients: IdleClients,
     duplicates: Duplicates,
     numbered: UnappliedWrites,
     /// The earliest time at which the next housekeeping command may be proposed.
@@ -144,24 +150,20 @@ impl WritePath {
         machine: &GroupMachine,
         call: PeerCall,
         ballot: Ballot,
-        body: &Bytes,
+        body: Bytes,
     ) {
         let PeerCall { peer: from, id: call_id } = call;
+        let group = log.sender.group;
         let message = match self.duplicates.take(ballot, from, call_id) {
-            Delivery::Duplicate => {
-                return log.send(turn, from, self.duplicates.respond(from, call_id));
-            }
+            Delivery::Duplicate => turn.forwarded.repeat(group, call),
             Delivery::Unknown => PeerMessage::MaybeProposed { call_id },
-            Delivery::First => match self.propose_forwarded(turn, log, machine, ballot, body) {
-                Ok(place) => base::mutant!(
-                    ProposedReportedAsRejected,
-                    PeerMessage::Forwarded { call_id, place },
-                    PeerMessage::NotProposed { call_id, why: NotProposed::NotLeader }
-                ),
-                Err(why) => PeerMessage::NotProposed { call_id, why },
-            },
+            Delivery::First => {
+                let proposed = self.propose_forwarded(turn, log, machine, ballot, &detach(body));
+                let rejected = proposed.and(Err(NotProposed::NotLeader));
+                let proposed = base::mutant!(ProposedReportedAsRejected, proposed, rejected);
+                turn.forwarded.add(group, call, proposed)
+            }
         };
-        self.duplicates.note(from, call_id, &message);
         log.send(turn, from, message);
     }
 
@@ -182,6 +184,11 @@ impl WritePath {
         let needed = machine.needed_space(body).ok_or(NotProposed::NotUnderstood)?;
         if !log.has_space_for(turn, body, needed) {
             return Err(NotProposed::NoSpace);
+        }
+        let bytes = (ENTRY_COST + body.len()) as u64;
+        if machine.metadata().is_none() && !turn.memory.maybe_accept_write(&mut log.charge, bytes) {
+            log.on_queue_full(turn);
+            return Err(NotProposed::Busy);
         }
         self.propose(turn, log, machine, body)
     }
@@ -269,7 +276,9 @@ impl WritePath {
             return;
         }
         let AppliedState { machine, policy, space, .. } = state;
-        let body = machine.housekeeping(turn.own, log.leads()).or_else(|| {
+        let eviction = machine.service().and_then(|it| self.idle_clients.eviction(turn.now, it));
+        let eviction = eviction.filter(|_| log.leads());
+        let body = machine.housekeeping(turn.own, log.leads()).or(eviction).or_else(|| {
             policy.as_mut()?.housekeeping(
                 machine.service()?,
                 space.as_ref()?,
@@ -350,14 +359,23 @@ impl WritePath {
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.pending.waiting() == (0, 0, 0) && self.wait_for_sweep.is_empty()
+        self.waiting() == (0, 0, 0) && self.wait_for_sweep.is_empty()
+    }
+
+    /// Returns the numbers of writes that have not been sent, that have been forwarded, and whose
+    /// log position is known.
+    pub(super) fn waiting(&self) -> (usize, usize, usize) {
+        let (parked, forwarded, placed) = self.pending.waiting();
+        (parked + self.throttled.len(), forwarded, placed)
     }
 
     /// Drops expired requests, and returns those that were never proposed.
     pub(super) fn forget(&mut self, expired: &BTreeSet<RequestId>) -> BTreeSet<RequestId> {
         self.wait_for_sweep.retain(|id| !expired.contains(id));
         self.unswept.retain(|(id, ..)| !expired.contains(id));
-        self.pending.forget(expired)
+        let mut unproposed = self.pending.forget(expired);
+        self.throttled.retain(|(id, _)| !(expired.contains(id) && unproposed.insert(*id)));
+        unproposed
     }
 }
 

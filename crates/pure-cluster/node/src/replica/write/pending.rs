@@ -31,11 +31,15 @@ use base::time::earliest;
 use base::{Ballot, Index, NodeId, RequestId, Time, mutant, sometimes};
 use bytes::Bytes;
 use consensus::contract::Lead;
-use consensus::entry::Entry;
+use consensus::entry::{ENTRY_COST, Entry};
 use model::UnknownOutcome;
 
 /// The maximum number of results to cache for forwarded writes whose log position is not known yet.
 const RECENT_MAX: usize = 8192;
+
+/// The capacity that this cache keeps while it is empty. Any group may see a burst of writes, and
+/// must not keep the memory for it afterwards.
+const RECENT_CAPACITY: usize = 16;
 
 /// The origin of a write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -120,6 +124,11 @@ impl Writes {
     pub(crate) fn waiting(&self) -> (usize, usize, usize) {
         let placed = self.placed.values().map(Vec::len).sum();
         (self.parked.len() + self.rejected.len(), self.forwarded.len(), placed)
+    }
+
+    /// Returns the size of the forwarded writes whose log position is not known yet, in bytes.
+    pub(crate) fn forwarded_bytes(&self) -> u64 {
+        self.forwarded.values().map(|it| (ENTRY_COST + it.body.len()) as u64).sum()
     }
 
     /// Parks a write until a leader is known.
@@ -221,6 +230,7 @@ impl Writes {
     fn forget_recent(&mut self) {
         if self.forwarded.is_empty() {
             self.recent.clear();
+            self.recent.shrink_to(RECENT_CAPACITY);
         }
     }
 

@@ -6,6 +6,7 @@
 pub(crate) mod fixtures;
 pub(crate) mod links;
 
+use base::memory::MemoryShares;
 use base::mutant::Mutant;
 use base::{GroupId, Index, KeyspaceId, NodeId, RequestId, Revision, Time, WatchKey};
 use bytes::Bytes;
@@ -61,7 +62,7 @@ pub(crate) fn options(name: &str, seed: u64) -> BootOptions {
         },
         request_timeout: Duration::from_secs(5),
         quota: None,
-        data_bytes_max: None,
+        memory: MemoryShares::UNLIMITED,
         keep_history: None,
         keep_revisions: None,
         listed_as: None,
@@ -777,4 +778,9 @@ pub(crate) fn result(response: Response) -> OpResult {
 /// Returns a cluster request from a node's admin socket.
 pub(crate) const fn as_administrator(body: Body) -> Request {
     Request::new(Caller::Administrator, KEYSPACE, body)
+}
+
+/// Returns memory shares that only limit the data.
+pub(crate) const fn data_limit(data: Option<u64>) -> MemoryShares {
+    MemoryShares { data, ..MemoryShares::UNLIMITED }
 }

@@ -276,8 +276,8 @@ fn shards_stop_growing_when_one_of_their_nodes_reaches_its_memory_limit() {
     const SMALL: usize = 2;
     let site = &mut Site::new(History::Bootstrapped);
     let options = |name: &str, seed| {
-        let data_bytes_max = (name == "c").then_some(QUOTA / 4);
-        BootOptions { data_bytes_max, ..crate::harness::all_in_memory(name, seed) }
+        let memory = crate::harness::data_limit((name == "c").then_some(QUOTA / 4));
+        BootOptions { memory, ..crate::harness::all_in_memory(name, seed) }
     };
     site.cluster.options = options;
     for at in site.running() {
@@ -338,8 +338,8 @@ fn history_is_compacted_before_it_fills_the_memory_of_any_replica() {
     const LIMIT: u64 = 200_000;
     let site = &mut Site::bootstrapped(3);
     site.cluster.options = |name: &str, seed| {
-        let data_bytes_max = (name == "c").then_some(LIMIT);
-        BootOptions { data_bytes_max, ..crate::harness::all_in_memory(name, seed) }
+        let memory = crate::harness::data_limit((name == "c").then_some(LIMIT));
+        BootOptions { memory, ..crate::harness::all_in_memory(name, seed) }
     };
     for at in site.running() {
         site.cluster.kill(at);
@@ -361,7 +361,7 @@ fn memory_alarm_persists_if_the_limit_is_reached_between_two_ticks() {
     for keyspace in Keyspace::ALL {
         let site = &mut Site::bootstrapped(1);
         site.cluster.options = |name: &str, seed| BootOptions {
-            data_bytes_max: Some(QUOTA / 4),
+            memory: crate::harness::data_limit(Some(QUOTA / 4)),
             ..crate::harness::all_in_memory(name, seed)
         };
         site.cluster.kill(0);

@@ -193,7 +193,17 @@ fn model_of(group: GroupId, records: &[Record]) -> GroupRecovered {
 
     let committed = Index(committed);
     let released = Index(0);
-    GroupRecovered { incarnation, era, vote, base, released, below: None, committed, entries }
+    GroupRecovered {
+        incarnation,
+        era,
+        vote,
+        base,
+        released,
+        below: None,
+        committed,
+        entries,
+        spilled: None,
+    }
 }
 
 /// Returns the files of an unencrypted checkpoint.

@@ -17,9 +17,13 @@ use proptest::prelude::*;
 fn decode(body: Bytes) -> Result<(Envelope, Command), CodecError> {
     match entry::decode::<etcd::Data>(body)? {
         (envelope, Payload::Command(command)) => Ok((envelope, command)),
-        (_, Payload::Rejection(_) | Payload::ClearAlarm | Payload::Rebuild(_)) => {
-            Err(CodecError::Invalid { what: "alarm", got: 0 })
-        }
+        (
+            _,
+            Payload::Rejection(_)
+            | Payload::ClearAlarm
+            | Payload::EvictClients(_)
+            | Payload::Rebuild(_),
+        ) => Err(CodecError::Invalid { what: "alarm", got: 0 }),
         (_, Payload::Fence(got)) => Err(CodecError::Invalid { what: "fence", got }),
     }
 }

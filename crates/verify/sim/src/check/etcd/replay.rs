@@ -88,6 +88,9 @@ impl Replay {
                     }
                     Ok((envelope, _)) if envelope.auth_revision < fence => None,
                     Ok((_, Payload::ClearAlarm | Payload::Rebuild(_))) => None,
+                    Ok((_, Payload::EvictClients(_))) => {
+                        return Err(crate::reference::log::EVICTION.into());
+                    }
                     Ok((envelope, Payload::Rejection(rejection))) => {
                         let latched = (rejection.effect == model::quota::AlarmEffect::Latch)
                             .then(|| rejection.shortage.alarm());

@@ -36,6 +36,13 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       - uses: actions/setup-python@v5
         with: {python-version-file: .python-version}
+      # The linters need these toolchains.
+      - uses: actions/setup-node@v4
+        with: {node-version: "26"}
+      - uses: actions/setup-go@v5
+        with: {go-version-file: interop/linearizability/go.mod, cache: false}
+      - uses: actions/setup-java@v4
+        with: {distribution: temurin, java-version: "25"}
       # Some tests mount file systems and create network devices.
       - run: sudo --preserve-env env "PATH=$PATH" .ci/run
 

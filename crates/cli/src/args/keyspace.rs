@@ -19,7 +19,7 @@ pub(crate) enum KeyspaceCommand {
     ///
     /// Changing --shards, --partition or --protocol copies the keyspace into new shards. An etcd
     /// keyspace keeps serving reads and writes during the copy. The zookeeper and consul keyspaces
-    /// pause writes until it completes, and so does every keyspace before `upgrade finish`. If this
+    /// pause writes until it completes, and so does every keyspace below cluster version 3. If this
     /// command is interrupted, the cluster still finishes the copy.
     Set(KeyspaceSetArgs),
     /// Cancel a `keyspace set`, `recover keyspace` or `recover shards` operation that has not yet

@@ -293,8 +293,12 @@ fn golden_directories_open_and_contain_all_acknowledged_writes() {
         }
         assert_eq!(revision(&cluster.put(1, "after", "4")).0, KEYS.len() as u64 + 2);
         let version = cluster.status(0).version.cluster;
-        let is_upgraded = matches!(release, "0.1" | "0.2");
-        assert_eq!(version == Version::V2, is_upgraded, "a directory keeps its version");
+        let stored = match release {
+            "0.1" | "0.2" => Version::V2,
+            "0.3" => Version::V3,
+            _ => Version::V4,
+        };
+        assert_eq!(version, stored, "the directories of {release} keep their version");
         assert!(cluster.status(0).identity.is_some());
     }
 }

@@ -17,11 +17,13 @@ impl Version {
     pub const V2: Self = Self(2);
     /// The formats of release 0.3.
     pub const V3: Self = Self(3);
-    /// The oldest version that this build can run at, which is the newest version of the previous
-    /// release.
+    /// The formats of release 0.4.
+    pub const V4: Self = Self(4);
+    /// The oldest version that this build can run at. A data directory at a lower version does not
+    /// open, so raising this requires a migration for the versions that it leaves behind.
     pub const OLDEST: Self = Self::V2;
     /// The newest version that this build supports.
-    pub const NEWEST: Self = Self::V3;
+    pub const NEWEST: Self = Self::V4;
     /// The version after [`Version::NEWEST`]. Only used by upgrade tests.
     pub const NEXT: Self = Self(Self::NEWEST.0 + 1);
 }

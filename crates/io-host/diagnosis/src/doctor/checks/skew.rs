@@ -86,7 +86,7 @@ fn anonymous_etcd(cluster: &ClusterFacts) -> Option<Finding> {
         && reports.any(|it| it.enforced() == Level::ClosedExceptEtcd);
     let problem = "the cluster is closed, but still serves anonymous etcd clients";
     let impact = "upgraded members will reject those clients or fail to start";
-    let hint = "if you store etcd keys, enable users first; see docs/operate/upgrade.md";
+    let hint = "if you store etcd keys, enable users first; see docs/operate/upgrade-from-0.2.md";
     is_allowed.then(|| Severity::Warning.finding(problem, impact, hint))
 }
 
@@ -95,13 +95,12 @@ fn anonymous_etcd(cluster: &ClusterFacts) -> Option<Finding> {
 /// this is only a warning, and it ends once all of them have been upgraded.
 fn disabled_auth(cluster: &ClusterFacts, upgrade: &Upgrade) -> Option<Finding> {
     let auth = cluster.auth_status.as_ref()?;
-    let has_old_member = upgrade.target < 3 || !upgrade.awaited.is_empty();
+    let has_old_member = upgrade.current < 3 && (upgrade.target < 3 || !upgrade.awaited.is_empty());
     // The auth revision starts at 1, and increases with every change to a user or role.
     let is_affected = has_old_member && !auth.enabled && auth.auth_revision > 1;
     let problem = "authentication is disabled, but users or roles have been modified";
     let impact = "members that have --root-password-file will fail to start after the upgrade";
-    let hint =
-        "if any member has that flag, remove it or enable users; see docs/operate/upgrade.md";
+    let hint = "if any member has that flag, remove it or enable users; see docs/operate/upgrade-from-0.2.md";
     is_affected.then(|| Severity::Warning.finding(problem, impact, hint))
 }
 
@@ -170,6 +169,17 @@ mod tests {
         assert!(!is_reported(false, 4, 3, &[]), "all members have been upgraded");
         assert!(!is_reported(false, 1, 2, &[]), "the flag can still enable authentication");
         assert!(!is_reported(true, 4, 2, &[]));
+    }
+
+    #[test]
+    fn disabled_authentication_is_not_reported_during_an_upgrade_from_version_3() {
+        let mut cluster = cluster(nodes(3));
+        cluster.auth_status =
+            Some(AuthStatusResponse { header: None, enabled: false, auth_revision: 4 });
+        cluster.health.upgrade =
+            Some(Upgrade { current: 3, target: 4, awaited: vec!["n2".into()] });
+        let severities: Vec<_> = upgrade(&cluster).unwrap().iter().map(|it| it.severity).collect();
+        assert_eq!(severities, [Severity::Notice]);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 const PUBLISHED: &[&str] = &["0.1", "0.2", "0.3"];
 
 /// The next release, if it changes a format.
-const COMING: Option<&str> = None;
+const COMING: Option<&str> = Some("0.4");
 
 /// Returns the releases whose formats this build must be able to read.
 pub(crate) fn releases() -> impl Iterator<Item = &'static str> {

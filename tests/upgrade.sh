@@ -3,7 +3,7 @@
 #
 #   tests/upgrade.sh OLD NEW [SCENE]...
 #
-# OLD is release 0.2.0, which uses cluster version 2, and NEW supports version 3. `cargo xtask upgrade` builds both and
+# OLD is release 0.3.0, which uses cluster version 3, and NEW supports version 4. `cargo xtask upgrade` builds both and
 # runs this script. The scenes are the `scene_*` functions at the end, and each uses its own cluster. Logs and data are
 # kept on failure.
 set -euo pipefail
@@ -54,12 +54,12 @@ join() { "$2" $(flags "$1") --join "$TRIMARAN_ENDPOINTS" >> "$dir/n$1.log" 2>&1 
 stop() { kill "${pids[$1]}"; wait "${pids[$1]}" || fail "n$1 did not stop cleanly"; unset "pids[$1]"; }
 destroy() { { kill -9 "${pids[$1]}"; wait "${pids[$1]}"; } 2> /dev/null || true; unset "pids[$1]"; rm -r "$dir/n$1"; }
 restart() { stop "$1"; start "$1" "$2"; healthy; }
-member_id() { "$old" member list | grep -F "$(peer_url "$1")" | cut -d , -f 1; }
+member_id() { "$old" ctl member list | grep -F "$(peer_url "$1")" | cut -d , -f 1; }
 
 # Waits until all running nodes are ready, and the CLIs of both releases report the cluster as healthy.
 healthy() {
   local n
-  for n in "${!pids[@]}"; do eventually "is healthy" "$old" --endpoints "$host.$n:2379" endpoint health; done
+  for n in "${!pids[@]}"; do eventually "is healthy" "$old" --endpoints "$host.$n:2379" ctl endpoint health; done
   expect ok healthy "$old" status --wait
   expect ok healthy "$new" status --wait
 }
@@ -68,13 +68,10 @@ healthy() {
 # that leads both, so leadership is first passed through every initial member.
 lead() {
   local n
-  for n in 1 2 3 "$1"; do eventually "" "$old" move-leader "$(member_id "$n")"; done
+  for n in 1 2 3 "$1"; do eventually "" "$old" ctl move-leader "$(member_id "$n")"; done
   eventually "" leads_metadata "$1"
 }
-# The old release logs the IDs of groups and members, and the new one logs their names.
-leads_metadata() {
-  grep -E 'leader changed.*"(g0|metadata)"' "$dir/n$1.log" | tail -n 1 | grep -E "$(member_id "$1")|\"leader\":\"n$1\""
-}
+leads_metadata() { grep 'leader changed.*"metadata"' "$dir/n$1.log" | tail -n 1 | grep -F "\"leader\":\"n$1\""; }
 
 # Writes keys sequentially, running the command once per key, until the file `stop` exists. No write may fail, so the
 # timeout is long enough for a busy machine.
@@ -140,7 +137,7 @@ change_members() {
   expect ok added "${cli[@]}" member add n6 --peer-urls "http://$host.6:2380"
   join 6 "$program"
   healthy
-  expect ok drained "${cli[@]}" node drain n6
+  expect ok drained "${cli[@]}" member maintenance n6 --drain
   expect ok removed "${cli[@]}" member remove n6
   destroy 6
   healthy
@@ -174,7 +171,7 @@ move() {
 roll_back() {
   local n
   for n in "$@"; do restart "$n" "$old"; done
-  expect ok "cluster version 2; no member supports a newer one" "$old" upgrade status
+  expect ok "cluster version 3; no member supports a newer version" "$old" upgrade status
 }
 
 # mixed LEADER FOLLOWER: runs n1 on the old release and n2 on the new one. The follower forwards each membership change
@@ -205,7 +202,7 @@ restore() {
 scene_rolling() {
   bootstrap
   restart 1 "$new"
-  expect ok "upgrade: cluster version 2; 3 is not yet supported by n2, n3" "$old" status
+  expect ok "upgrade: cluster version 3; version 4 is not yet supported by n2, n3" "$old" status
   expect fails "try: upgrade or remove n2, n3" "$new" upgrade finish
   for n in 2 3; do restart $n "$new"; done
   expect ok "trimaran upgrade finish" "$new" doctor
@@ -216,15 +213,15 @@ scene_rolling() {
   for n in 1 2; do restart $n "$new"; done
   # Prevent n3 from checkpointing until its next restart, so that the new version only appears in its log.
   checkpoint_bytes=67108864 restart 3 "$new"
-  expect ok "cluster version 3" "$new" upgrade finish
+  expect ok "cluster version 4" "$new" upgrade finish
   healthy
-  expect fails "the cluster version is 3" "$old" $(flags 7) --join "$host.1:2379"
+  expect fails "the cluster version is 4" "$old" $(flags 7) --join "$host.1:2379"
 
   # The old binary encounters the new version first in the log and then in a checkpoint. It can decode both, so it opens
   # the directory for writing before it stops. The new binary must still be able to start afterwards.
   for _ in log checkpoint; do
     stop 3
-    expect fails "the cluster version is 3" "$old" $(flags 3)
+    expect fails "the cluster version is 4" "$old" $(flags 3)
     start 3 "$new"
     healthy
     checkpoint_metadata
@@ -261,13 +258,13 @@ scene_moved() {
   for n in 2 3; do restart $n "$new"; done
 }
 
-# The first initial member to report determines the cluster version. Either all members run at version 2, or the old
+# The first initial member to report determines the cluster version. Either all members run at version 3, or the old
 # ones exit with an explanation.
 scene_mixed_bootstrap() {
   start 1 "$new"
   for n in 2 3; do start $n "$old"; done
   eventually "cluster version" bootstrap_outcome
-  if [[ $(bootstrap_outcome) = *"cluster version 2"* ]]; then
+  if [[ $(bootstrap_outcome) = *"cluster version 3"* ]]; then
     echo "upgrade: an old-release member reported first"
     begin_writes
     roll_back 1
@@ -279,14 +276,14 @@ scene_mixed_bootstrap() {
       start $n "$new"
     done
     begin_writes
-    expect ok "cluster version 3" "$new" upgrade status
+    expect ok "cluster version 4" "$new" upgrade status
   fi
 }
 bootstrap_outcome() {
-  grep -h "the cluster version is 3, and" "$dir"/n[23].log || "$new" upgrade status | grep "3 is not yet supported"
+  grep -h "the cluster version is 4, and" "$dir"/n[23].log || "$new" upgrade status | grep "4 is not yet supported"
 }
 
-# Each release restores a backup that the other saved at version 2. This is the only way to go back from version 3.
+# Each release restores a backup that the other saved at version 3. This is the only way to go back from version 4.
 scene_restore() {
   bootstrap
   for n in 1 2 3; do restart $n "$new"; done
@@ -301,7 +298,7 @@ scene_restore() {
   restore "$new"
   for n in 1 2 3; do start $n "$new"; done
   healthy
-  expect ok "cluster version 3" "$new" upgrade status
+  expect ok "cluster version 4" "$new" upgrade status
 }
 
 # put_values FIRST LAST: writes values that are large enough to be kept on disk, and records them.
@@ -389,7 +386,7 @@ scene_closed() {
   check_closed
 
   for n in 1 2 3; do restart $n "$new"; done
-  expect ok "cluster version 3" "$new" upgrade finish
+  expect ok "cluster version 4" "$new" upgrade finish
   for n in 1 2 3; do restart $n "$new"; done
   check_closed
   for n in 1 2 3; do
@@ -398,34 +395,7 @@ scene_closed() {
   for n in 1 2 3; do stop $n; done
 }
 
-# Prints the number of non-empty shards in a keyspace.
-used_shards() { "$new" shard list "$1" -w json | grep -o '"keys":"[1-9]' | wc -l; }
-
-# fill KEYSPACE: writes keys that start with the delimiter, using the old release's client.
-fill() { for n in $(seq 24); do expect ok OK "$old" --keyspace "$1" put "/$n/total" kept; done; }
-
-# A keyspace keeps the hashing scheme it was created with, and the old client works with both schemes.
-scene_hashing() {
-  bootstrap
-  for n in 1 2 3; do restart $n "$new"; done
-  expect ok "" "$new" keyspace create before --shards 2 --partition /
-  # `roll_back` expects that no member supports a newer version, but n2 and n3 still run the new release.
-  restart 1 "$old"
-  fill before
-  restart 1 "$new"
-  expect ok "cluster version 3" "$new" upgrade finish
-  expect ok "" "$old" keyspace create after --shards 2 --partition /
-  fill after
-  expect ok "" "$new" keyspace set before --shards 3 --partition /
-  expect ok "" "$old" keyspace set after --shards 3
-  expect ok "" "$new" snapshot save "$dir/backup"
-  expect ok "" "$new" recover keyspace before --from "$dir/backup" --as copy
-  [ "$(used_shards before) $(used_shards copy) $(used_shards after)" = "1 1 3" ] || fail "the hashing scheme changed"
-  for n in $(seq 24); do expect ok kept "$old" --keyspace after get "/$n/total"; done
-  expect fails damaged "$old" --endpoints "$host.1:2379" snapshot save "$dir/unreadable"
-}
-
-(($#)) || set -- rolling old_leads new_leads wiped moved mixed_bootstrap restore values closed hashing
+(($#)) || set -- rolling old_leads new_leads wiped moved mixed_bootstrap restore values closed
 for scene in "$@"; do
   dir=$home/$scene
   peer_ports=() more_flags=()

@@ -1,7 +1,7 @@
 """Upgrades four clusters from the previous release, rolls them back, and upgrades them again under real clients.
 
-Also tests the replacement for everything that this release removes. Membership changes in mixed-version clusters
-are tested by `tests/upgrade.sh`.
+Also checks that the upgrade guide lists everything that this release removes. Membership changes in mixed-version
+clusters are tested by `tests/upgrade.sh`.
 """
 
 import argparse
@@ -24,14 +24,12 @@ PACKAGES = {
     "curl": "curl",
     "etcd-client": "etcdctl",
     "iproute2": "/usr/sbin/ip",
-    "jq": "jq",
-    "zookeeper": str(removed.zookeeper.ZK_SERVER),
 }
 
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("first", type=Path, help="binary of release 0.1.0; must be the first argument")
+    parser.add_argument("earlier", type=Path, nargs=2, help="binaries of releases 0.1.0 and 0.2.0; must come first")
     parser.add_argument("old", type=Path, help="binary of the previous release")
     parser.add_argument("new", type=Path, help="binary of this release")
     parser.add_argument("--only", choices=PARTS, help="run one part of the test")
@@ -48,12 +46,16 @@ def check_plaintext_search(lab: harness.Lab, new: Path) -> None:
     harness.check(files_with_plaintext(member.data), "the search finds no plaintext in unencrypted files")
 
 
-def test(lab: harness.Lab, first: Path, old: Path, new: Path, only: str | None) -> None:
+def test(lab: harness.Lab, earlier: list[Path], old: Path, new: Path, only: str | None) -> None:
     # The simulated machines have no internet access, so the outer run installs everything.
     harness.apt_install(PACKAGES)
     clients.install(lab)
     if only and machines.exist():
-        releases = Releases(Release(lab, "first", first, 1), Release(lab, "old", old, 2), Release(lab, "new", new, 3))
+        releases = Releases(
+            earlier=[Release(lab, "0.1", earlier[0], 1), Release(lab, "0.2", earlier[1], 2)],
+            old=Release(lab, "old", old, 3),
+            new=Release(lab, "new", new, 4),
+        )
         if only in CLUSTERS:
             scenario.test(CLUSTERS[only](lab, releases))
         else:
@@ -65,7 +67,7 @@ def test(lab: harness.Lab, first: Path, old: Path, new: Path, only: str | None) 
     failed = []
     for name in [only] if only else PARTS:
         print(name, flush=True)
-        again = [harness.ROOT / "tests/machines.sh", sys.executable, "-B", sys.argv[0], first, old, new]
+        again = [harness.ROOT / "tests/machines.sh", sys.executable, "-B", sys.argv[0], *earlier, old, new]
         if subprocess.run([*again, f"--only={name}"]).returncode != 0:
             failed.append(name)
     harness.check(not failed, f"these parts failed: {', '.join(failed)}")
@@ -73,7 +75,7 @@ def test(lab: harness.Lab, first: Path, old: Path, new: Path, only: str | None) 
 
 if __name__ == "__main__":
     arguments = parse_arguments()
-    harness.main("upgrade", lambda lab: test(lab, arguments.first, arguments.old, arguments.new, arguments.only))
+    harness.main("upgrade", lambda lab: test(lab, arguments.earlier, arguments.old, arguments.new, arguments.only))
     # Skip interpreter shutdown, which has crashed in the past because the client threads are still running.
     sys.stdout.flush()
     os._exit(0)

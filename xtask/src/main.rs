@@ -26,9 +26,9 @@ Additional checks:
   docs [FILE]...         Run the `console` blocks in the documentation and check their output
   book                   Build the documentation into target/book with mdBook, and check its links
   playground             Build the playground for WebAssembly into target/book/playground; run it after `book`
-  upgrade [--first BINARY --old BINARY]
-                         Test upgrades, rollbacks and mixed-version clusters. The first and the previous
-                         release are built from the Git history, unless you pass their binaries
+  upgrade [BINARY_0.1 BINARY_0.2 BINARY_0.3]
+                         Test upgrades, rollbacks and mixed-version clusters. The earlier
+                         releases are built from the Git history, unless you pass their binaries
   interop [NAME [FLAG]...]
                          Install third-party software and test it against Trimaran. NAME is clients
                          (the default), dashboard, etcd, examples, playground or zookeeper, or one of these

@@ -63,9 +63,9 @@ class Release:
 
 @dataclass
 class Releases:
-    """The first release, the previous release, and the release under test."""
+    """The releases before the previous one (oldest first), the previous release, and the release under test."""
 
-    first: Release
+    earlier: list[Release]
     old: Release
     new: Release
 
@@ -130,7 +130,9 @@ class Cluster(abc.ABC):
         self.lab = lab
         self.old = releases.old
         self.new = releases.new
-        self.initial = releases.first if self.begins_on_first_release else releases.old
+        # The releases that the cluster runs before the upgrade under test, oldest first.
+        self.past = [*releases.earlier, releases.old] if self.begins_on_first_release else [releases.old]
+        self.initial = self.past[0]
         self.certs = lab.directory / "certs"
         # The credential flags for operator commands.
         self.credentials: list[str] = []
@@ -179,7 +181,7 @@ class Cluster(abc.ABC):
     def check_old_commands(self) -> None:
         """Checks that the old CLI can administer the new members through their local socket."""
         check(self.nodes[0].name in self.command(self.old, "member list"), "the old command lists no members")
-        self.command(self.old, "endpoint status")
+        self.command(self.old, "ctl endpoint status")
         self.command(self.old, f"snapshot save {self.lab.directory}/by-old.snap")
 
     def restore_flags(self, node: Node) -> list[str]:
@@ -237,8 +239,8 @@ class Cluster(abc.ABC):
         return {member["ID"] for member in json.loads(self.operate("member list -w json"))["members"]}
 
     def shards(self) -> list[dict[str, str]]:
-        """Returns the rows of `shard ls`, keyed by column heading."""
-        headings, *rows = (re.split(r"  +", line) for line in self.operate("shard ls").splitlines())
+        """Returns the rows of `shard list`, keyed by column heading."""
+        headings, *rows = (re.split(r"  +", line) for line in self.operate("shard list").splitlines())
         return [dict(zip(headings, row)) for row in rows]
 
     def holds_all_shards(self) -> bool:

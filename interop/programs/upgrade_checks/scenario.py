@@ -25,7 +25,7 @@ class Backup:
 class Scenario:
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
-        self.version = cluster.old.version
+        self.version = cluster.initial.version
         self.workloads = cluster.bootstrap()
         self.progress()
         # The backups from before each upgrade, oldest first.
@@ -38,25 +38,26 @@ class Scenario:
         # A backup contains every group.
         self.states = replicas.read_backup(self.backups[-1].file.read_bytes())
 
-    def leave_first_release(self) -> None:
-        """Upgrades from release 0.1 and finishes that upgrade.
+    def leave_earlier_release(self, release: Release, successor: Release) -> None:
+        """Upgrades from one published release to the next, and finishes that upgrade.
 
-        `stage` cannot be used until then, because it reads the replicas through a socket that 0.1 does not have.
+        The restarts cannot use `stage`, because it reads the replicas through a socket that 0.1 does not have.
         """
         cluster = self.cluster
-        self.save_before_upgrade(cluster.initial)
+        self.save_before_upgrade(release)
         for node in cluster.nodes:
-            with step(f"{node.name}: {node.release.name}, SIGTERM, {cluster.old.name}"):
+            with step(f"{node.name}: {release.name}, SIGTERM, {successor.name}"):
                 node.stop()
-                node.start(cluster.old)
+                node.start(successor)
                 cluster.wait_until_healthy()
                 self.progress()
         for service in [*cluster.staying, *cluster.moving]:
             service.stop()
-            service.start(cluster.old)
-        with self.stage("the old release finishes the upgrade from the first release"):
-            check(cluster.has_versions(cluster.initial.version), "the cluster did not begin on the first release")
+            service.start(successor)
+        with self.stage(f"the {successor.name} release finishes the upgrade from {release.name}"):
+            check(cluster.has_versions(release.version), f"the cluster is not at the version of {release.name}")
             cluster.operate("upgrade finish")
+            self.version = successor.version
 
     def progress(self) -> None:
         """Waits until every client has completed another write, read, watch event and lock acquisition."""
@@ -220,8 +221,8 @@ def forward_back_forward_briefly(scenario: Scenario) -> None:
 def test(cluster: Cluster) -> None:
     with step(f"the {cluster.initial.name} release serves the clients"):
         scenario = Scenario(cluster)
-    if cluster.begins_on_first_release:
-        scenario.leave_first_release()
+    for release, successor in itertools.pairwise(cluster.past):
+        scenario.leave_earlier_release(release, successor)
     with step("the old release enforces TLS, access control and encryption, and saves a backup"):
         cluster.check_protection()
         scenario.save_before_upgrade(cluster.old)

@@ -1,30 +1,37 @@
 //! Tests upgrades from earlier releases. Builds them from the Git history, then runs
 //! `tests/upgrade.sh` and `interop/programs/upgrade.py` against them and the current code.
 
-use std::fs;
 use std::path::{self, PathBuf};
+use std::{fs, io};
 use xtask::{Result, shell};
 
-/// The commit of the first release, 0.1.0. A cluster that began on it still has files and log
-/// entries in the oldest formats.
-const FIRST: &str = "28068c916a7b2f29d4a965432b2de5d1e3f79650";
-/// The commit of the previous release, 0.2.0.
-const PREVIOUS: &str = "23e6bb3efd6c1ff9eae769be7263e10f5be4f4c6";
+/// The commits of all releases, oldest first: 0.1.0, 0.2.0 and 0.3.0. One cluster is upgraded
+/// through all of them, so that it has files and log entries in every format.
+const RELEASES: [&str; 3] = [
+    "28068c916a7b2f29d4a965432b2de5d1e3f79650",
+    "23e6bb3efd6c1ff9eae769be7263e10f5be4f4c6",
+    "3cd6135953c3ec0eda09d4e4ba41f37062a3c9c1",
+];
 
-const USAGE: &str = "cargo xtask upgrade [--first BINARY --old BINARY]";
+const USAGE: &str = "cargo xtask upgrade [BINARY_0.1 BINARY_0.2 BINARY_0.3]";
 
-/// Runs the upgrade tests. The first and the previous release are built from source, unless `args`
-/// gives the paths of their binaries.
+/// Runs the upgrade tests. The releases are built from source, unless `args` gives the paths of
+/// their binaries.
 pub(crate) fn run(args: &[&str]) -> Result {
-    let (first, old) = match args {
-        [] => (build_release(FIRST)?, build_release(PREVIOUS)?),
-        ["--first", first, "--old", old] => (path::absolute(first)?, path::absolute(old)?),
-        _ => return Err(format!("usage: {USAGE}").into()),
+    let releases: Vec<PathBuf> = if args.is_empty() {
+        RELEASES.into_iter().map(build_release).collect::<Result<_>>()?
+    } else if args.len() == RELEASES.len() {
+        args.iter().map(path::absolute).collect::<io::Result<_>>()?
+    } else {
+        return Err(format!("usage: {USAGE}").into());
     };
+    let old = &releases[RELEASES.len() - 1];
     shell::run(&[], "cargo build --quiet -p cli")?;
     let new = shell::target()?.join("debug/trimaran");
-    shell::execute(shell::command("tests/upgrade.sh").args([&old, &new]))?;
-    shell::execute(shell::command("python3 -B interop/programs/upgrade.py").args([first, old, new]))
+    shell::execute(shell::command("tests/upgrade.sh").args([old, &new]))?;
+    shell::execute(
+        shell::command("python3 -B interop/programs/upgrade.py").args(&releases).arg(new),
+    )
 }
 
 /// Builds the release at `commit`, or reuses the binary from an earlier run. The other build

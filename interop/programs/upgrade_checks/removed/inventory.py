@@ -8,27 +8,8 @@ from harness import ROOT, Lab, check, fetch, free_port, run
 from ..cluster import Release, Releases
 from .members import Members, attempt
 
-# For each removed server flag: a value that the old release accepts, and the replacement that the error must name.
-SERVER_FLAGS = {
-    "quorums": ("1/1", "backup"),
-    "votes": ("default=2", "backup"),
-    "anonymous-etcd": ("true", "auth enable"),
-    "audit-users": ("ann", "--audit-prefix"),
-    "zookeeper-read-only-mode": ("true", "-Dreadonlymode.enabled=true"),
-    "zookeeper-allow-failed-sasl": ("true", "allowSaslFailedClients=true"),
-    "zookeeper-super-users": ("ann", "superUser"),
-}
-# The flags that were removed from other commands.
-COMMAND_FLAGS = {
-    "doctor --trust-peer-network",
-    "import --quorums",
-    "import --votes",
-    "sim replay --flexible",
-    "sim run --flexible",
-    "sim shrink --flexible",
-    "snapshot restore --quorums",
-    "snapshot restore --votes",
-}
+# The flags that this release removes, each with its command, as in `server --name`.
+REMOVED_FLAGS: set[str] = set()
 
 
 def documented_flags(release: Release, path: list[str]) -> Iterator[tuple[list[str], set[str]]]:
@@ -41,7 +22,7 @@ def documented_flags(release: Release, path: list[str]) -> Iterator[tuple[list[s
 
 
 def check_commands(_: Lab, releases: Releases) -> None:
-    """Checks that the two lists above are complete, and that the guide covers them."""
+    """Checks that `REMOVED_FLAGS` is complete, and that the guide covers it."""
     new = releases.new.trimaran
     missing = set()
     commands = list(documented_flags(releases.old, []))
@@ -52,10 +33,9 @@ def check_commands(_: Lab, releases: Releases) -> None:
             is_unknown = f"unexpected argument '{flag}'" in attempt(new, *path, flag, "--no-such-flag")[1]
             if is_unknown or path == ["server"]:
                 missing.add(" ".join([*path, flag]))
-    expected = COMMAND_FLAGS | {f"server --{flag}" for flag in SERVER_FLAGS}
-    check(missing == expected, f"the lists of removed flags are wrong about {missing ^ expected}")
+    check(missing == REMOVED_FLAGS, f"the list of removed flags is wrong about {missing ^ REMOVED_FLAGS}")
     guide = (ROOT / "docs/operate/upgrade.md").read_text()
-    for line in expected:
+    for line in REMOVED_FLAGS:
         check(line.split()[-1] in guide, f"the upgrade guide does not mention `{line}`")
 
 

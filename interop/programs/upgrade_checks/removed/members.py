@@ -1,7 +1,6 @@
-"""Small clusters without a workload, and helpers for commands that are expected to fail."""
+"""Small clusters without a workload, and a helper for commands that are expected to fail."""
 
 import contextlib
-import hashlib
 import os
 import subprocess
 from collections.abc import Callable, Iterator
@@ -11,21 +10,12 @@ from harness import Lab, Process, Variables, check, free_port, run, wait_for
 
 from ..cluster import Release
 
-# The exit code of `doctor` after a critical finding.
-UNHEALTHY = 5
-
 
 def attempt(*command: str | Path, env: Variables | None = None) -> tuple[int, str]:
     """Runs a command that may fail, and returns its exit code and all of its output."""
     options = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
     done = subprocess.run(command, env={**os.environ, **(env or {})}, timeout=120, text=True, **options)
     return done.returncode, done.stdout
-
-
-def expect_failure(text: str, *command: str | Path, code: int | None = None, env: Variables | None = None) -> None:
-    status, output = attempt(*command, env=env)
-    is_expected = status > 0 and code in (None, status) and text in output
-    check(is_expected, f"{command} exited with {status}, but should fail with `{text}`:\n{output}")
 
 
 def wait_until_ready(process: Process, url: str) -> None:
@@ -53,9 +43,6 @@ class Member:
 
     def zookeeper_flag(self) -> str:
         return f"--listen-zookeeper-urls=tcp://127.0.0.1:{self.zookeeper_port}"
-
-    def checksums(self) -> dict[Path, bytes]:
-        return {file: hashlib.sha256(file.read_bytes()).digest() for file in self.data.rglob("*") if file.is_file()}
 
 
 class Members:

@@ -117,7 +117,7 @@ def write(cluster: Cluster, megabytes: int) -> tuple[int, int]:
             print(done.stderr, file=sys.stderr)
             return written // 1_000_000, failed + 1
         result = json.loads(done.stdout)
-        written += result["requests"] * VALUE_BYTES
+        written += result["operations"] * VALUE_BYTES
         failed += result["errors"]
     return written // 1_000_000, failed
 

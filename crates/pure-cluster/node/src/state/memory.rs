@@ -17,7 +17,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use base::GroupId;
-use base::limits::{ENTRY_BYTES_MAX, REQUEST_BYTES_IN_FLIGHT_MAX};
+use base::limits::{ENTRY_BYTES_MAX, REQUEST_BYTES_IN_FLIGHT_MAX, WATCH_BATCH_BYTES_MAX};
 use base::memory::MemoryShares;
 
 /// The memory that a replica, a keyspace or the whole node uses, in bytes.
@@ -168,9 +168,8 @@ impl MemoryAccount {
     pub(crate) fn maybe_accept_entries(&mut self, charge: &mut Charge, bytes: u64) -> bool {
         let own = self.of_keyspace(charge);
         let free = (2 * self.shares.writes()).saturating_sub(self.total.queued);
-        let free_unsaved = (2 * self.unsaved_bytes_max()).saturating_sub(self.total.unsaved);
         let fits = is_within_threshold(own.queued, bytes, 3, free)
-            && is_within_threshold(own.unsaved, 0, 2, free_unsaved);
+            && !self.has_far_too_many_unsaved(charge);
         if fits {
             self.update(charge, Usage { queued: charge.usage.queued + bytes, ..charge.usage });
         }
@@ -179,8 +178,20 @@ impl MemoryAccount {
 
     /// Returns true if a keyspace's large writes must wait for a checkpoint.
     pub(crate) fn has_too_many_unsaved(&self, charge: &Charge) -> bool {
-        let free = self.unsaved_bytes_max().saturating_sub(self.total.unsaved);
-        !is_within_threshold(self.of_keyspace(charge).unsaved, 0, 2, free)
+        self.has_more_unsaved_than(charge, self.unsaved_bytes_max())
+    }
+
+    /// Returns true if this node must also turn away the large writes that other nodes have
+    /// admitted, because its checkpoints are slower than theirs.
+    pub(crate) fn has_far_too_many_unsaved(&self, charge: &Charge) -> bool {
+        self.has_more_unsaved_than(charge, 2 * self.unsaved_bytes_max())
+    }
+
+    fn has_more_unsaved_than(&self, charge: &Charge, limit: u64) -> bool {
+        let free = limit.saturating_sub(self.total.unsaved);
+        // Skip the lookup in the usual case, in which no keyspace can be over its threshold.
+        self.total.unsaved > free
+            && !is_within_threshold(self.of_keyspace(charge).unsaved, 0, 2, free)
     }
 
     /// Returns true if a checkpoint should start early, so that large writes do not have to wait.
@@ -213,8 +224,10 @@ impl MemoryAccount {
 
     /// Returns the limit for each of the four kinds of buffered changes: those of local watches, of
     /// relays, of ordered connections, and the events that those connections have not sent yet.
+    /// It always fits one batch of events.
     pub(crate) fn change_bytes_max(&self) -> u64 {
-        self.shares.reads() / 6 + self.shares.loan(self.total.stored) / 8
+        (self.shares.reads() / 6 + self.shares.loan(self.total.stored) / 8)
+            .max(WATCH_BATCH_BYTES_MAX)
     }
 
     /// Returns the memory for the caches, given that the lane also holds `other_bytes` outside its

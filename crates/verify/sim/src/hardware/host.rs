@@ -47,9 +47,9 @@ pub(crate) struct Host {
     pub(crate) paused: Time,
     /// For each group, the index up to which the entries applied by this process have been checked.
     checked: BTreeMap<GroupId, Index>,
-    /// The entries up to those indexes that have been collected for the checkers, but not passed to
-    /// them yet.
-    unchecked: Vec<(GroupId, Entry)>,
+    /// Copies of the committed entries after those indexes. A node that is short of memory may evict
+    /// an entry before the checkers see it, or apply it while it restarts.
+    unchecked: BTreeMap<(GroupId, Index), Entry>,
     /// A crash that will happen at the given moment.
     pub(crate) pending_crash: Option<(Crash, Moment)>,
     /// The last state hash that this process reported for each group, with its index.
@@ -127,7 +127,7 @@ impl Host {
             awake: false,
             paused: Time::ZERO,
             checked: BTreeMap::new(),
-            unchecked: Vec::new(),
+            unchecked: BTreeMap::new(),
             pending_crash: None,
             shown: BTreeMap::new(),
             armed: None,
@@ -241,7 +241,6 @@ impl Host {
         self.armed = None;
         self.pending_crash = None;
         self.checked.clear();
-        self.unchecked.clear();
         self.shown.clear();
         self.paused = Time::ZERO;
         self.halted = false;
@@ -259,6 +258,7 @@ impl Host {
     /// Replaces the disk with an empty one.
     pub(crate) fn lose_disk(&mut self) {
         self.disk.lose();
+        self.unchecked.clear();
         self.checkpoints = Checkpoints::default();
         self.copy = None;
     }
@@ -320,12 +320,12 @@ impl Host {
         if is_short {
             lane.step(now, Event::ShortTurn, actions);
         }
-        // A node that is short of memory may evict an entry in the turn in which it applied it.
         let evicts_early = self.options.memory != MemoryShares::UNLIMITED;
         let Self { inbox, checked, unchecked, .. } = self;
         let mut step = |lane: &mut Lane, event| {
-            if evicts_early && matches!(event, Event::Timeout | Event::TurnEnd) {
-                collect_applied(lane, checked, unchecked);
+            if evicts_early && matches!(event, Event::Timeout | Event::TurnEnd | Event::JobDone(_))
+            {
+                copy_committed(lane, checked, unchecked);
             }
             lane.step(now, event, actions);
         };
@@ -341,8 +341,20 @@ impl Host {
     /// checkpoint.
     pub(crate) fn applied_entries(&mut self, mut visit: impl FnMut(GroupId, &Entry)) {
         let Some(lane) = &self.lane else { return };
-        collect_applied(lane, &mut self.checked, &mut self.unchecked);
-        self.unchecked.drain(..).for_each(|(group, entry)| visit(group, &entry));
+        for group in groups(lane) {
+            let Some(applied) = lane.applied(group) else { continue };
+            let checked = self.checked.insert(group, applied).unwrap_or_default();
+            // If a shard was moved off this node and back again, its replica starts from the
+            // beginning.
+            let from = if checked <= applied { checked.0 } else { 0 };
+            for index in (from + 1..=applied.0).map(Index) {
+                let copy = self.unchecked.remove(&(group, index));
+                lane.entry(group, index)
+                    .or(copy.as_ref())
+                    .into_iter()
+                    .for_each(|it| visit(group, it));
+            }
+        }
     }
 
     /// Returns a group's applied index as of this process's last turn.
@@ -393,19 +405,17 @@ pub(crate) fn groups(lane: &Lane) -> impl Iterator<Item = GroupId> {
     [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(lane.local_shards())
 }
 
-/// Appends the entries that were applied after the indexes in `checked`, and advances those.
-fn collect_applied(
+/// Copies the committed entries after the indexes in `checked`.
+fn copy_committed(
     lane: &Lane,
-    checked: &mut BTreeMap<GroupId, Index>,
-    entries: &mut Vec<(GroupId, Entry)>,
+    checked: &BTreeMap<GroupId, Index>,
+    copies: &mut BTreeMap<(GroupId, Index), Entry>,
 ) {
-    for group in groups(lane) {
-        let Some(applied) = lane.applied(group) else { continue };
-        let checked = checked.insert(group, applied).unwrap_or_default();
-        // If a shard was moved off this node and back again, its replica starts from the beginning.
-        let from = if checked <= applied { checked.0 } else { 0 };
-        let new = (from + 1..=applied.0).filter_map(|index| lane.entry(group, Index(index)));
-        entries.extend(new.map(|entry| (group, entry.clone())));
+    for (group, protocol) in groups(lane).filter_map(|it| Some((it, lane.replica(it)?))) {
+        let status = protocol.status();
+        let first = checked.get(&group).map_or(status.first, |it| it.next().max(status.first));
+        let entries = (first.0..=status.commit.0).filter_map(|it| protocol.entry(Index(it)));
+        copies.extend(entries.map(|it| ((group, it.index), it.clone())));
     }
 }
 

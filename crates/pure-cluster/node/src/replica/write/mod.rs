@@ -27,12 +27,13 @@ use crate::replica::write::pending::{WriteOrigin, WriteOutcome, Writes};
 use crate::state::machine::GroupMachine;
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
-use base::limits::{ENTRY_BYTES_MAX, SWEEP_PAUSE};
+use base::limits::{ENTRY_BYTES_MAX, LARGE_VALUE_BYTES, SWEEP_PAUSE};
 use base::{Ballot, Index, NodeId, RequestId, Time};
 use bytes::Bytes;
 use consensus::contract::Rejection;
 use consensus::entry::{ENTRY_COST, Entry, EntryKind, detach};
 use model::{BadRequest, Version};
+use placement::sizing::LogSpace;
 
 /// The number of election timeouts after which a housekeeping command with an unknown outcome is
 /// proposed again.
@@ -184,6 +185,10 @@ impl WritePath {
         let needed = machine.needed_space(body).ok_or(NotProposed::NotUnderstood)?;
         if !log.has_space_for(turn, body, needed) {
             return Err(NotProposed::NoSpace);
+        }
+        let is_large = needed == LogSpace::Writes && body.len() >= LARGE_VALUE_BYTES;
+        if is_large && turn.memory.has_far_too_many_unsaved(&log.charge) {
+            return Err(NotProposed::Busy);
         }
         let bytes = (ENTRY_COST + body.len()) as u64;
         if machine.metadata().is_none() && !turn.memory.maybe_accept_write(&mut log.charge, bytes) {

@@ -47,11 +47,11 @@ impl Query {
     /// Returns the purpose of the query.
     #[must_use]
     pub const fn purpose(&self) -> RequestPurpose {
-        use etcd::Query::{Alarms, EndedLeases, HashKv, Lease, LeaseKeys, Leases, Range, Txn};
+        use etcd::Query::{Alarms, EndedLeases, HashKv, Lease, LeaseKeys, LeaseTtl, Leases, Range, Txn};
         let Self::Etcd(query) = self else { return self.service().purpose() };
         match query {
             Alarms => RequestPurpose::Description,
-            Range(_) | Txn(_) | Lease(_) | Leases => RequestPurpose::DataWithoutAcls,
+            Range(_) | Txn(_) | Lease(_) | LeaseTtl(_) | Leases => RequestPurpose::DataWithoutAcls,
             HashKv(_) | LeaseKeys(..) | EndedLeases(_) => RequestPurpose::Administration,
         }
     }

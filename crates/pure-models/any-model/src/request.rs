@@ -180,6 +180,10 @@ impl contract::Query for Query {
         each!(Query(it) = self => it.since())
     }
 
+    fn downgrade(&self, version: Version) -> Option<Self> {
+        each!(Query(it) = self => it.downgrade(version).map(Self::from))
+    }
+
     fn lists_session_keys(&self) -> bool {
         each!(Query(it) = self => it.lists_session_keys())
     }

@@ -134,6 +134,12 @@ pub trait Query: Operation {
         Version::V1
     }
 
+    /// Returns the query to send to other nodes instead of this one, if they may be unable to decode
+    /// it at this cluster version. Its response must contain everything that this query returns.
+    fn downgrade(&self, _: Version) -> Option<Self> {
+        None
+    }
+
     /// Returns true if this query inspects the local replica of the node that received it. Such a
     /// query is only forwarded if that node has no replica.
     fn is_about_replica(&self) -> bool {

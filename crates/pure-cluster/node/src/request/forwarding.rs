@@ -294,6 +294,17 @@ mod tests {
     }
 
     #[test]
+    fn a_ttl_query_is_forwarded_in_the_form_that_the_cluster_version_supports() {
+        let read = |query: etcd::Query| Request::of_node(GroupId(5), Body::Read(query.into()));
+        let ttl = read(etcd::Query::LeaseTtl(7));
+        let with_keys = read(etcd::Query::Lease(LeaseQuery { id: 7, renew: false }));
+        assert_eq!(ttl.downgrade(model::Version::V3), Some(with_keys));
+        assert_eq!(ttl.downgrade(model::Version(4)), None);
+        let body = encode_request(&ttl, Time::ZERO, Index::ZERO).unwrap();
+        assert_eq!(decode_request(&body, Time::ZERO), Ok(ttl));
+    }
+
+    #[test]
     fn golden_responses_are_unchanged_and_round_trip() {
         let freshness = Freshness { linearizable: false, session: true, age_ms: Some(400) };
         let group = GroupId(5);

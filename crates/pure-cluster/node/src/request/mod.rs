@@ -369,6 +369,14 @@ impl Request {
         }
     }
 
+    /// Returns the request to forward instead of this one, if other nodes may be unable to decode it
+    /// at this cluster version.
+    pub(crate) fn downgrade(&self, version: Version) -> Option<Self> {
+        let Body::Read(StateQuery::Service(query)) = &self.body else { return None };
+        let body = Body::Read(query.downgrade(version)?.into());
+        Some(Self { body, ..self.clone() })
+    }
+
     /// Returns the target keyspace, or `None` for requests about the cluster.
     pub(crate) fn target_keyspace(&self) -> Option<KeyspaceId> {
         use StateQuery::{

@@ -1,11 +1,14 @@
 //! Tests leases in whole clusters. A lease never expires early, is tracked by the leader, and can
 //! be queried on any node.
 
-use crate::harness::{Cluster, KEYSPACE, about};
-use base::Time;
+use crate::harness::{Cluster, KEYSPACE, about, options, pair, result};
+use crate::users::{change, permission, secure, user};
+use base::{KeyspaceId, Time};
 use bytes::Bytes;
 use etcd::{Command, KvError, LeaseGrant, LeaseQuery, LeaseStatus, OpResult, Put, Query};
-use node::event::{Body, Request, Response, ServiceResponse};
+use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+use metadata::users::UsersChange;
+use node::event::{Body, Caller, Forbidden, Request, Response, ServiceResponse};
 use std::time::Duration;
 
 const TTL: Duration = Duration::from_secs(10);
@@ -184,4 +187,104 @@ fn granting_an_existing_lease_id_is_rejected() {
         panic!("no answer")
     };
     assert_eq!(leases, [5]);
+}
+
+const fn with_keys(id: i64) -> Query {
+    Query::Lease(LeaseQuery { id, renew: false })
+}
+
+fn by(caller: &Caller, keyspace: KeyspaceId, body: Body) -> Request {
+    Request::new(caller.clone(), keyspace, body)
+}
+
+/// Grants a lease, and attaches this many keys that start with `prefix`.
+fn lease_with_keys(cluster: &mut Cluster, keyspace: KeyspaceId, prefix: &str, keys: usize) -> i64 {
+    let mut write = |command: Command| {
+        result(cluster.execute(0, by(&user("root"), keyspace, Body::Write(command.into()))))
+    };
+    let granted = write(Command::LeaseGrant(LeaseGrant { id: 0, ttl_s: 600 }));
+    let OpResult::LeaseGrant { id, .. } = granted else { panic!("{granted:?}") };
+    for number in 0..keys {
+        write(Command::Put(Put { lease: Some(id), ..pair(&format!("{prefix}{number}"), "v") }));
+    }
+    id
+}
+
+/// Returns a cluster with users, and a keyspace of three shards with one replica each.
+fn with_users_and_shards(members: usize) -> (Cluster, KeyspaceId) {
+    let mut cluster = Cluster::bootstrapped(members, options);
+    cluster.run(Cluster::led);
+    let new = NewKeyspace {
+        name: "orders".into(),
+        service: ServiceKind::Etcd,
+        shards: 3,
+        replicas: Some(1),
+        partition: Partition::default(),
+        protocol: None,
+    };
+    cluster.execute(0, about(KEYSPACE, Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
+    secure(&mut cluster, &[0]);
+    let orders = KeyspaceId::named("orders");
+    let grant = UsersChange::GrantPermission { role: "a".into(), permission: permission(orders) };
+    change(&mut cluster, 0, grant);
+    (cluster, orders)
+}
+
+/// Messages and disks take no time in this cluster, so any delay is a wait for a timer.
+#[test]
+fn no_lease_query_waits_for_a_heartbeat() {
+    let mut late = Vec::new();
+    for members in [1, 3] {
+        let (mut cluster, orders) = with_users_and_shards(members);
+        for keyspace in [KEYSPACE, orders] {
+            let id = lease_with_keys(&mut cluster, keyspace, "a", 3);
+            let renewal = Query::Lease(LeaseQuery { id, renew: true });
+            for query in [Query::LeaseTtl(id), with_keys(id), renewal, Query::Leases] {
+                for (at, name) in (0..members).flat_map(|at| [(at, "root"), (at, "ann")]) {
+                    let began = cluster.now;
+                    let request = by(&user(name), keyspace, Body::Read(query.clone().into()));
+                    result(cluster.execute(at, request));
+                    let took = cluster.now.since(began);
+                    if took > Duration::from_micros(1) {
+                        late.push(format!("{took:?}: {query:?} by {name} at {at} of {members}"));
+                    }
+                }
+            }
+        }
+    }
+    assert!(late.is_empty(), "{late:#?}");
+}
+
+#[test]
+fn the_ttl_of_a_lease_is_read_without_visiting_its_keys() {
+    let mut cluster = Cluster::new();
+    cluster.run(Cluster::led);
+    secure(&mut cluster, &[0]);
+    let id = lease_with_keys(&mut cluster, KEYSPACE, "a", 500);
+    // A visit to this many keys needs a job, and from now on no job runs.
+    cluster.queries = Some([].into());
+    let read = |query: Query| by(&user("ann"), KEYSPACE, Body::Read(query.into()));
+    for at in 0..3 {
+        let found = result(cluster.execute(at, read(Query::LeaseTtl(id))));
+        let OpResult::Lease { status, keys } = found else { panic!("{found:?}") };
+        assert_eq!((status.ttl_s, keys.len()), (600, 0));
+    }
+    cluster.submit(0, read(with_keys(id)));
+    cluster.await_queries(1);
+}
+
+#[test]
+fn any_user_may_read_the_ttl_of_a_lease_but_its_keys_need_permission() {
+    let (mut cluster, orders) = with_users_and_shards(3);
+    for (keyspace, at) in [KEYSPACE, orders].into_iter().flat_map(|it| [(it, 0), (it, 1)]) {
+        let id = lease_with_keys(&mut cluster, keyspace, "secret", 1);
+        let mut read = |caller: Caller, query: Query| {
+            cluster.execute(at, by(&caller, keyspace, Body::Read(query.into())))
+        };
+        let found = result(read(user("ann"), Query::LeaseTtl(id)));
+        assert!(matches!(found, OpResult::Lease { status, .. } if status.ttl_s == 600));
+        assert_eq!(read(user("ann"), with_keys(id)), Response::Error(Forbidden::Denied.into()));
+        let anonymous = read(Caller::Anonymous, Query::LeaseTtl(id));
+        assert_eq!(anonymous, Response::Error(Forbidden::Unauthenticated.into()));
+    }
 }

@@ -137,8 +137,8 @@ impl DataModel for Data {
                 };
                 range::check_revision(store, at).map(hash)
             }
-            // This query is served by the leader's timers.
-            Query::Lease(_) => Err(KvError::LeaseNotFound),
+            // These queries are served by the leader's timers.
+            Query::Lease(_) | Query::LeaseTtl(_) => Err(KvError::LeaseNotFound),
         });
         // Never reject a response for its size, since it shares its keys and values with the state.
         let _ = meter.respond(response.bytes());

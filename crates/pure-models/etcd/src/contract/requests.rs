@@ -181,7 +181,8 @@ impl Operation for Query {
             Self::Lease(LeaseQuery { id, renew: true }) => need(Need::Session(*id, Access::WRITE)),
             Self::Lease(LeaseQuery { id, renew: false }) => need(Need::Session(*id, Access::READ)),
             Self::Leases => need(Need::Session(ALL_SESSIONS, Access::READ)),
-            Self::Alarms => need(Need::User),
+            // As in etcd, only a lease's keys are protected by permissions, and its TTL is not.
+            Self::LeaseTtl(_) | Self::Alarms => need(Need::User),
             Self::HashKv(_) => need(Need::Root),
             Self::LeaseKeys(..) | Self::EndedLeases(_) => need(Need::Node),
         }
@@ -209,7 +210,7 @@ impl Operation for Query {
                 of_txn(txn, &mut |range, _| ranges.push(range.into_owned()));
                 shards.one(&ranges).map(Route::One)
             }
-            Self::Lease(LeaseQuery { id, renew: true }) => Ok(Route::One(shards.of_session(*id))),
+            Self::Lease(LeaseQuery { id, renew: true }) | Self::LeaseTtl(id) => Ok(Route::One(shards.of_session(*id))),
             Self::Lease(LeaseQuery { id, renew: false }) => {
                 let home = shards.of_session(*id);
                 let others = (0..shards.count).filter(|shard| *shard != home);
@@ -231,6 +232,13 @@ impl Operation for Query {
 impl contract::Query for Query {
     type Response = Response;
 
+    fn downgrade(&self, version: Version) -> Option<Self> {
+        match self {
+            Self::LeaseTtl(_) if version <= Version::V3 => self.session().map(Self::Lease),
+            _ => None,
+        }
+    }
+
     fn lists_session_keys(&self) -> bool {
         matches!(self, Self::LeaseKeys(id, _) if *id != ALL_SESSIONS)
     }
@@ -240,7 +248,11 @@ impl contract::Query for Query {
     }
 
     fn session(&self) -> Option<LeaseQuery> {
-        if let Self::Lease(query) = self { Some(*query) } else { None }
+        match self {
+            Self::Lease(query) => Some(*query),
+            Self::LeaseTtl(id) => Some(LeaseQuery { id: *id, renew: false }),
+            _ => None,
+        }
     }
 
     fn with_session(

@@ -62,6 +62,7 @@ variants! {
         14 => EndedLeases(ids),
         15 => Alarms,
         16 => HashKv(at: PlusOne),
+        17 => LeaseTtl(id),
     }
 }
 

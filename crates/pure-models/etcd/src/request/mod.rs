@@ -185,8 +185,10 @@ pub enum Query {
     Range(RangeQuery),
     /// Runs a read-only transaction.
     Txn(Txn),
-    /// Renews a lease or reads its remaining TTL. Only the leader can serve this query.
+    /// Renews a lease, or reads its remaining TTL and its keys. Only the leader can serve this query.
     Lease(LeaseQuery),
+    /// Reads the remaining TTL of a lease without its keys. Only the leader can serve this query.
+    LeaseTtl(i64),
     /// Lists the keys attached to a lease, and returns them along with the status reported by the
     /// leader.
     LeaseKeys(i64, LeaseStatus),

@@ -54,8 +54,9 @@ pub(crate) async fn lease_time_to_live(
     call: &Call,
     request: wire::LeaseTimeToLiveRequest,
 ) -> Result<wire::LeaseTimeToLiveResponse, Status> {
-    let query = LeaseQuery { id: request.id, renew: false };
-    let (status, keys, header) = lease_request(dispatcher, call, query).await?;
+    let id = request.id;
+    let query = if request.keys { with_keys(id) } else { Query::LeaseTtl(id) };
+    let (status, keys, header) = lease_request(dispatcher, call, id, query).await?;
     Ok(etcd_api::time_to_live(request, status, keys, header))
 }
 
@@ -73,20 +74,25 @@ pub(crate) async fn lease_leases(
 }
 
 pub(super) async fn renew(dispatcher: &Dispatcher, call: &Call, id: i64) -> Renewed {
-    let (status, _, header) =
-        lease_request(dispatcher, call, LeaseQuery { id, renew: true }).await?;
+    let query = Query::Lease(LeaseQuery { id, renew: true });
+    let (status, _, header) = lease_request(dispatcher, call, id, query).await?;
     dispatcher.metrics().counted.leases_renewed.inc_by((status.ttl_s > 0).into());
     Ok(etcd_api::kept_alive(id, signed(status.ttl_s), header))
+}
+
+const fn with_keys(id: i64) -> Query {
+    Query::Lease(LeaseQuery { id, renew: false })
 }
 
 async fn lease_request(
     dispatcher: &Dispatcher,
     call: &Call,
-    lease_request: LeaseQuery,
+    id: i64,
+    query: Query,
 ) -> Result<(LeaseStatus, Vec<Bytes>, Header), Status> {
-    let (status, keys, header) = execute(dispatcher, call, lease_request).await?;
+    let (status, keys, header) = execute(dispatcher, call, query).await?;
     if status.ttl_s == 0 {
-        Box::pin(check_not_elsewhere(dispatcher, call, &[lease_request.id])).await?;
+        Box::pin(check_not_elsewhere(dispatcher, call, &[id])).await?;
     }
     Ok((status, keys, call.header(header)))
 }
@@ -94,10 +100,9 @@ async fn lease_request(
 async fn execute(
     dispatcher: &Dispatcher,
     call: &Call,
-    lease_request: LeaseQuery,
+    query: Query,
 ) -> Result<(LeaseStatus, Vec<Bytes>, Header), Status> {
-    let request = call.read(Query::Lease(lease_request));
-    match dispatcher.etcd(request).await? {
+    match dispatcher.etcd(call.read(query)).await? {
         (etcd::Response { result: Ok(OpResult::Lease { status, keys }), .. }, header) => {
             Ok((status, keys, header))
         }
@@ -136,8 +141,8 @@ async fn keyspace_of(dispatcher: &Dispatcher, call: &Call, id: i64) -> Option<St
     let default = (KeyspaceId::DEFAULT, "default".to_owned());
     let all = [default].into_iter().chain(all.into_iter().map(|it| (it.id, it.name)));
     for (keyspace, name) in all.filter(|it| it.0 != call.keyspace).take(SEARCHED_MAX) {
-        let found =
-            execute(dispatcher, &call.about(keyspace), LeaseQuery { id, renew: false }).await;
+        // Request the keys, so that only a caller who may read them learns the keyspace's name.
+        let found = execute(dispatcher, &call.about(keyspace), with_keys(id)).await;
         if found.is_ok_and(|(status, ..)| status.ttl_s > 0) {
             return Some(name);
         }

@@ -205,7 +205,8 @@ impl RemoteCalls {
         // The local replica may have served clients before it fell behind.
         let local = host.groups.get(group).filter(|it| it.reads.serves_weak_reads());
         let shown = host.groups.shown(group).max(local.map(|it| it.machine().applied()));
-        let body = encode_request(request, now, shown.unwrap_or_default())
+        let downgraded = request.downgrade(host.version);
+        let body = encode_request(downgraded.as_ref().unwrap_or(request), now, shown.unwrap_or_default())
             .ok_or(Unavailable::Elsewhere)?;
         if body.len() > FORWARDED_BYTES_MAX {
             return Err(BadRequest::TooLarge.into());

@@ -40,6 +40,7 @@ use base::{NodeId, RequestId, Time};
 use consensus::contract::Input;
 use core::ops::ControlFlow;
 use core::time::Duration;
+use model::Version;
 use model::contract::Query as _;
 use model::machine::rebuild::ShardPhase;
 use model::session::{SessionOutcome, SessionStatus};
@@ -361,8 +362,7 @@ impl ReadPath {
             ),
             Some(leader) => {
                 let call_id = self.leader_queries.send(id, auth_revision, query.clone(), leader);
-                let query = Box::new(query);
-                log.send(turn, leader, PeerMessage::LeaderQuery { call_id, auth_revision, query });
+                log.send(turn, leader, leader_query(turn.version, call_id, auth_revision, query));
             }
             None => self.leader_queries.park(id, query),
         }
@@ -371,8 +371,7 @@ impl ReadPath {
     /// Resends the outstanding leader queries to `peer`.
     pub(super) fn resend(&self, turn: &mut TurnContext<'_>, log: &ReplicatedLog, peer: NodeId) {
         for (call_id, auth_revision, query) in self.leader_queries.sent_to(peer) {
-            let query = Box::new(query);
-            log.send(turn, peer, PeerMessage::LeaderQuery { call_id, auth_revision, query });
+            log.send(turn, peer, leader_query(turn.version, call_id, auth_revision, query));
         }
     }
 
@@ -403,7 +402,10 @@ impl ReadPath {
     ) {
         match (self.leader_queries.on_response(call_id), status) {
             (Some((id, query)), Some(status)) => {
-                self.complete(turn, log, state, id, &query, status)
+                // The local state may be older than the leader's, so the rest needs a read index.
+                if let Some(rest) = complete(turn, log, state, id, &query, status) {
+                    self.read(log, ReadOrigin::Client(id), rest);
+                }
             }
             (Some((id, query)), None) => self.leader_queries.park(id, query),
             (None, _) => {}
@@ -434,7 +436,11 @@ impl ReadPath {
         };
         match (outcome, origin) {
             (SessionOutcome::Status(status), ReadOrigin::Client(id)) => {
-                self.complete(turn, log, state, id, query, status)
+                // The read index that confirmed the leadership also covers the rest of the query.
+                if let Some(query) = complete(turn, log, state, id, query, status) {
+                    let read = ReadyRead { id, query, freshness: Freshness::LINEARIZABLE };
+                    self.respond(turn, log, state, read);
+                }
             }
             (SessionOutcome::Status(status), ReadOrigin::Peer(from, call_id, _)) => {
                 log.send(turn, from, PeerMessage::LeaderResponse { call_id, status: Some(status) });
@@ -458,25 +464,6 @@ impl ReadPath {
             ReadOrigin::Client(id) => self.leader_queries.park(id, query.clone()),
             ReadOrigin::Peer(from, call_id, _) => {
                 log.send(turn, from, PeerMessage::LeaderResponse { call_id, status: None });
-            }
-        }
-    }
-
-    /// Completes a query with the leader's response. If the query also needs replicated state, a
-    /// linearizable read is performed first.
-    fn complete(
-        &mut self,
-        turn: &mut TurnContext<'_>,
-        log: &mut ReplicatedLog,
-        state: &AppliedState,
-        id: RequestId,
-        query: &Query,
-        status: SessionStatus,
-    ) {
-        match query.with_session(status, state.machine.revision()) {
-            ControlFlow::Continue(query) => self.read(log, ReadOrigin::Client(id), query.into()),
-            ControlFlow::Break(response) => {
-                log.respond(turn, id, state.place.index, Response::Service(response))
             }
         }
     }
@@ -521,6 +508,30 @@ impl ReadPath {
         expired.iter().for_each(|id| drop(self.weak.take(*id)));
         self.leader_queries.forget(expired);
     }
+}
+
+/// Completes a query with the leader's response. If the query also needs replicated state, returns
+/// the read that completes it instead.
+fn complete(
+    turn: &mut TurnContext<'_>,
+    log: &ReplicatedLog,
+    state: &AppliedState,
+    id: RequestId,
+    query: &Query,
+    status: SessionStatus,
+) -> Option<StateQuery> {
+    match query.with_session(status, state.machine.revision()) {
+        ControlFlow::Continue(rest) => Some(rest.into()),
+        ControlFlow::Break(response) => {
+            log.respond(turn, id, state.place.index, Response::Service(response));
+            None
+        }
+    }
+}
+
+fn leader_query(version: Version, call_id: CallId, auth_revision: u64, query: Query) -> PeerMessage {
+    let query = Box::new(query.downgrade(version).unwrap_or(query));
+    PeerMessage::LeaderQuery { call_id, auth_revision, query }
 }
 
 impl ReadyRead {

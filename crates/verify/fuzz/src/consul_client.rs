@@ -123,7 +123,7 @@ fn reconcile(agent: &mut Agent, state: &mut State) {
             let Output::Call { id, call, .. } = output else { continue };
             let routed = route("PUT", link::PATH, link::encode(&call).into(), &context(None));
             let reply = exchange(state, routed.unwrap_or_else(|why| panic!("{call:?}: {why:?}")));
-            agent.on_result(id, link::decode(reply.status, reply.body.into()), Time::ZERO);
+            agent.on_result(id, link::decode(reply.status, reply.body), Time::ZERO);
         }
     }
     panic!("agent did not finish syncing");

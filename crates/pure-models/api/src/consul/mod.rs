@@ -29,7 +29,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::Bytes;
 pub use call::dns_settings::DnsSettings;
-pub use call::exchange::{Contact, Exchange, Served, Step, Wait, WaitEnd};
+pub use call::evaluation::{Evaluation, rendering_key};
+pub use call::exchange::{Contact, Exchange, Served, Step, Wait, WaitEnd, without_effect};
 pub use call::tokenless::TokenlessAgents;
 pub use call::tokens::{Holder, TokenCheck, TokenStep, Tokens};
 pub use call::{

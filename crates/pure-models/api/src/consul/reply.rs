@@ -6,6 +6,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use base::limits::TXN_READ_BYTES;
 use base64::prelude::{BASE64_STANDARD, Engine};
+use bytes::Bytes;
 use consul::{DefaultPolicy, Rejection};
 use core::fmt::{self, Write};
 use model::{BadRequest, Forbidden, RequestError, Unavailable};
@@ -26,7 +27,7 @@ pub struct Reply {
     /// Additional headers, with lowercase names.
     pub headers: Vec<(&'static str, String)>,
     /// The body, which can exceed [`TXN_READ_BYTES`] by at most a few bytes.
-    pub body: Vec<u8>,
+    pub body: Bytes,
     /// A hash that blocking queries compare instead of an index.
     pub(super) tag: Option<u64>,
 }
@@ -58,7 +59,8 @@ impl Reply {
 
     /// Creates a plain text response with status 200.
     pub(super) fn text(body: impl Into<Vec<u8>>) -> Self {
-        Self { status: 200, content_type: TEXT, headers: Vec::new(), body: body.into(), tag: None }
+        let body = Bytes::from(body.into());
+        Self { status: 200, content_type: TEXT, headers: Vec::new(), body, tag: None }
     }
 
     /// Creates an empty response with status 200.
@@ -141,7 +143,7 @@ impl Reply {
             // Use a bounded writer, because indenting deeply nested JSON multiplies its size.
             let mut out = JsonWriter::default();
             if writeln!(out, "{value:#}").is_ok() {
-                self.body = out.bytes;
+                self.body = out.bytes.into();
             }
         }
         self
@@ -286,6 +288,16 @@ impl From<RequestError> for Reply {
                 500,
                 "Request not executed: the store was restored, and locks cannot be acquired \
                  until earlier sessions have expired",
+            ),
+            RequestError::Unavailable(Unavailable::ConsistencyNotMet) => unavailable(
+                500,
+                "Request timed out: the server is overloaded, or is behind its leader",
+            ),
+            RequestError::Unavailable(
+                Unavailable::RightsChanged | Unavailable::RightsUnconfirmed,
+            ) => unavailable(
+                500,
+                "Request not executed: the caller's permissions could not be confirmed; try again",
             ),
             RequestError::Unavailable(_) | RequestError::Bad(BadRequest::NoSuchKeyspace) => {
                 unavailable(500, "No cluster leader")

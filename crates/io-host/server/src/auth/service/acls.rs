@@ -274,7 +274,18 @@ pub(super) async fn submit(
     bytes: usize,
 ) -> Result<PlacedResponse, RequestError> {
     let record = dispatcher.gate.begin_audit(&request);
-    match dispatcher.round_trip(request, bytes, record).await? {
+    let is_read = matches!(request.body, Body::Read(_));
+    // A read that waits for a leader times out just like one that waits for a busy node.
+    let explain = |why| match why {
+        RequestError::Unknown(UnknownOutcome::TimedOut)
+        | RequestError::Unavailable(Unavailable::ConsistencyNotMet)
+            if is_read && !dispatcher.leaders.has_leader(CONSUL.id()) =>
+        {
+            Unavailable::NoLeader.into()
+        }
+        other => other,
+    };
+    match dispatcher.round_trip(request, bytes, record).await.map_err(explain)? {
         (Response::Service(ServiceResponse::Consul(response)), Some(at)) => {
             Ok(PlacedResponse { response, at })
         }
@@ -363,9 +374,7 @@ async fn remember(dispatcher: &Dispatcher, seen: SeenAcls) -> Result<(), Request
 fn without_effect(why: RequestError) -> RequestError {
     match why {
         // A new cluster briefly has no cluster version.
-        RequestError::Unknown(_) | RequestError::Bad(BadRequest::NeedsUpgrade) => {
-            Unavailable::NoLeader.into()
-        }
-        other => other,
+        RequestError::Bad(BadRequest::NeedsUpgrade) => Unavailable::NoLeader.into(),
+        other => api::consul::without_effect(other),
     }
 }

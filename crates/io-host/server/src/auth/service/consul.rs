@@ -234,6 +234,19 @@ impl ConsulKeyspace {
         self.read_by(&caller.call, Query { token: caller.secret(), read }, level).await
     }
 
+    /// Audits a read that was served with the result of the same caller's identical read.
+    pub(crate) fn audit_shared_read(
+        &self,
+        caller: &ConsulCaller,
+        read: Read,
+        outcome: Result<(), RequestError>,
+    ) {
+        let request = caller.call.read(Query { token: caller.secret(), read });
+        if let Some(mut record) = self.dispatcher.gate.begin_audit(&request) {
+            record.end(outcome.map_err(Status::from).as_ref().copied());
+        }
+    }
+
     /// Submits a command of approximately `bytes` bytes with the caller's permissions. If the token
     /// has no write permission at all, the command is rejected before it reaches the log.
     pub(crate) async fn write(

@@ -1,18 +1,20 @@
 //! Performs the I/O for an [`Exchange`], the state machine that handles one Consul request.
 
 use super::service::ConsulService;
+use super::shared_reads::{ExecutedBy, SharedReads};
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::service::consul::ConsulCaller;
 use crate::lane::watch_queue::{WatchPayload, WatchQueue};
 use crate::transport::budget::pool::Charge;
 use crate::transport::budget::share::Share;
-use api::consul::{Contact, Exchange, Reply, Served, Step, Wait, WaitEnd};
+use api::consul::{Contact, Evaluation, Exchange, Reply, Served, Step, Wait, WaitEnd};
 use base::WatchKey;
+use base::codec::Codec;
 use consul::{Action, Command, Read};
-use ingress::budget::Reservation;
+use ingress::budget::{Reservation, guarded};
 use model::contract::Response as _;
 use model::{BadRequest, Consistency, Unavailable, UnknownOutcome};
-use node::event::{RequestError, WatchEvent};
+use node::event::{Caller, RequestError, WatchEvent};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -36,6 +38,29 @@ pub(super) struct Driver<'a> {
     pub(super) share: &'a Share,
     /// The size of the request body, in bytes.
     pub(super) bytes: usize,
+    /// The [rendering key](api::consul::rendering_key), if the request is a blocking query.
+    pub(super) rendering: Option<String>,
+}
+
+/// The reads of blocking queries that are in progress.
+pub(super) type Evaluations = SharedReads<EvaluationKey, Result<Evaluation, RequestError>>;
+
+/// Everything that the result of a blocking query's read depends on, apart from the state. Two
+/// tokens never share a result, even if their permissions are currently the same.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct EvaluationKey {
+    caller: Caller,
+    secret: Option<String>,
+    /// The encoded read and consistency level.
+    read: Vec<u8>,
+    rendering: String,
+}
+
+// The key contains a token's secret.
+impl std::fmt::Debug for EvaluationKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("EvaluationKey")
+    }
 }
 
 /// The result of a finished exchange.
@@ -51,6 +76,9 @@ pub(super) struct Ended {
 struct Progress {
     /// The memory charged for the reply.
     charge: Charge,
+    /// The size of the last [`Evaluation`]'s body, which is charged once for all queries that share
+    /// it.
+    shared_bytes: usize,
     written: Option<Written>,
 }
 
@@ -85,7 +113,8 @@ impl Progress {
     /// Charges the reply to the budget, and returns false if it does not fit. The first `covered`
     /// bytes are already reserved.
     fn charge_reply(&mut self, bytes: usize, covered: usize) -> bool {
-        let bytes = bytes.min(self.charge.pool().account.item_max());
+        let bytes =
+            bytes.saturating_sub(self.shared_bytes).min(self.charge.pool().account.item_max());
         // Always allow a short reply. It may be an error, which must not be masked by a budget
         // error.
         if bytes <= covered.max(self.charge.bytes()) + SHORT_REPLY_BYTES_MAX {
@@ -127,10 +156,17 @@ fn is_one_cheap_pair(served: &Served) -> bool {
 impl Driver<'_> {
     pub(super) async fn run(&self, mut exchange: Exchange, mut step: Step) -> Ended {
         let deadline = Instant::now() + exchange.time_limit().unwrap_or_default();
-        let mut progress = Progress { charge: self.share.output.nothing(), written: None };
+        let mut progress =
+            Progress { charge: self.share.output.nothing(), shared_bytes: 0, written: None };
         loop {
             let next = match step {
+                Step::Read { query, level } if exchange.time_limit().is_some() => {
+                    let result = Box::pin(self.read_shared(&mut exchange, query.read, level)).await;
+                    progress.shared_bytes = result.as_ref().map_or(0, |it| it.body().len());
+                    Some(exchange.on_evaluation(result))
+                }
                 Step::Read { query, level } => {
+                    progress.shared_bytes = 0;
                     self.read(&mut exchange, query.read, level, &mut progress).await
                 }
                 Step::Write(command) => self.write(&mut exchange, *command, &mut progress).await,
@@ -170,26 +206,89 @@ impl Driver<'_> {
         level: Consistency,
         progress: &mut Progress,
     ) -> Option<Step> {
+        match self.fetch(read, level).await? {
+            (result, Some(reserved)) => self.convert(exchange, result, reserved, progress).await,
+            (result, None) => Some(exchange.on_result(result)),
+        }
+    }
+
+    /// Reads from the keyspace, and reserves the memory to convert a large result. Returns `None`
+    /// if it times out waiting for that memory.
+    async fn fetch(
+        &self,
+        read: Read,
+        level: Consistency,
+    ) -> Option<(Result<Served, RequestError>, Option<Reservation>)> {
         let account = &self.share.output.account;
         let fetch =
             async |read| self.observe(self.service.keyspace.read(self.caller, read, level).await);
-        let mut result = fetch(read.clone()).await;
-        let Some(bytes) = memory_to_convert(&result) else {
-            return Some(exchange.on_result(result));
+        let result = fetch(read.clone()).await;
+        let Some(bytes) = memory_to_convert(&result) else { return Some((result, None)) };
+        if let Some(reserved) = account.try_take(bytes) {
+            return Some((result, Some(reserved)));
+        }
+        // Drop the result and read again later, because no budget would account for it while
+        // waiting.
+        drop(result);
+        let mut reserved = timeout(MEMORY_WAIT_MAX, account.take(bytes)).await.ok()??;
+        let result = fetch(read).await;
+        let bytes = memory_to_convert(&result).unwrap_or_default();
+        reserved.try_resize(bytes.min(account.item_max())).then_some((result, Some(reserved)))
+    }
+
+    /// Performs a blocking query's read, together with the identical reads of other requests.
+    async fn read_shared(
+        &self,
+        exchange: &mut Exchange,
+        read: Read,
+        level: Consistency,
+    ) -> Result<Evaluation, RequestError> {
+        let mut key = EvaluationKey {
+            caller: self.caller.call().caller().clone(),
+            secret: self.caller.secret_text().map(Into::into),
+            read: Vec::new(),
+            rendering: self.rendering.clone().unwrap_or_default(),
         };
-        let reserved = match account.try_take(bytes) {
-            Some(reserved) => reserved,
-            None => {
-                // Drop the result and read again later, because no budget would account for it
-                // while waiting.
-                drop(result);
-                let mut reserved = timeout(MEMORY_WAIT_MAX, account.take(bytes)).await.ok()??;
-                result = fetch(read).await;
-                let bytes = memory_to_convert(&result).unwrap_or_default();
-                reserved.try_resize(bytes.min(account.item_max())).then_some(reserved)?
-            }
+        read.put(&mut key.read);
+        level.put(&mut key.read);
+        let evaluate = self.evaluate(exchange, read.clone(), level);
+        let (result, by) = self.service.evaluations.read(key, evaluate).await;
+        if by == ExecutedBy::Another {
+            let outcome = result.as_ref().map(drop).map_err(|why| *why);
+            self.service.keyspace.audit_shared_read(self.caller, read, outcome);
+        }
+        result
+    }
+
+    /// Reads and renders a blocking query's result. Its memory is charged to this caller until the
+    /// last request that shares it has sent it.
+    async fn evaluate(
+        &self,
+        exchange: &mut Exchange,
+        read: Read,
+        level: Consistency,
+    ) -> Result<Evaluation, RequestError> {
+        const BUSY: Unavailable = Unavailable::TooManyRequests;
+        let account = &self.share.output.account;
+        let (served, reserved) = self.fetch(read, level).await.ok_or(BUSY)?;
+        let served = served?;
+        let evaluation = if reserved.is_none() || is_one_cheap_pair(&served) {
+            exchange.evaluate(&served)
+        } else {
+            let moved = std::mem::take(exchange);
+            let work = move || (moved.evaluate(&served), moved);
+            let (evaluation, moved) = self.service.converters.run(work).await.ok_or(BUSY)?;
+            *exchange = moved;
+            evaluation
         };
-        self.convert(exchange, result, reserved, progress).await
+        let evaluation = evaluation.ok_or(BUSY)?;
+        let bytes = evaluation.body().len().min(account.item_max());
+        if bytes <= SHORT_REPLY_BYTES_MAX {
+            return Ok(evaluation);
+        }
+        let mut reserved = reserved.unwrap_or_else(|| account.nothing());
+        reserved.try_resize(bytes).then_some(()).ok_or(BUSY)?;
+        Ok(evaluation.guard_body(|body| guarded(body, reserved)))
     }
 
     /// Performs a write. Returns `None` if there is no memory for the result.

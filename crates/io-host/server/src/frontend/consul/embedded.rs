@@ -57,7 +57,7 @@ impl Servers for ConsulService {
                 return Err(CallError::NoKeyspace);
             }
             let reply = self.keyspace.call_for_agent(owner, call, &self.settings).await;
-            link::decode(reply.status, reply.body.into())
+            link::decode(reply.status, reply.body)
         })
     }
 }

@@ -12,6 +12,7 @@ use api::consul::{
     self as consul_api, Context, Control, Exchange, Local, NODE_NAME_BYTES_MAX, Reply,
 };
 use api::setup::NoKeyspace;
+use base::KeyspaceId;
 use bytes::{Bytes, BytesMut};
 use consul::Rejection;
 use futures_util::FutureExt;
@@ -220,8 +221,14 @@ impl ConsulService {
         }
         let (exchange, step) = Exchange::begin(call);
         let _held = exchange.time_limit().map(|_| hold()).transpose()?;
-        let driver = Driver { service: self, caller, share, bytes };
         let target = parts.uri.path_and_query().map_or("", |it| it.as_str());
+        let rendering = exchange.time_limit().map(|_| {
+            consul_api::rendering_key(
+                target,
+                agent_in(&parts.headers).as_ref().unwrap_or(&self.node),
+            )
+        });
+        let driver = Driver { service: self, caller, share, bytes, rendering };
         let ended = tokio::select! {
             biased;
             ended = driver.run(exchange, step) => ended,
@@ -240,7 +247,12 @@ impl ConsulService {
 
     async fn prepare(&self, caller: &ConsulCaller, path: &str) -> Result<(), Reply> {
         self.setup.prepare(Some(caller.call())).await.map_err(|why| match why {
-            NoKeyspace::Unavailable(_) => RequestError::from(Unavailable::NoLeader).into(),
+            NoKeyspace::Unavailable(_)
+                if !self.dispatcher().leaders.has_leader(KeyspaceId::METADATA) =>
+            {
+                RequestError::from(Unavailable::NoLeader).into()
+            }
+            NoKeyspace::Unavailable(_) => RequestError::from(Unavailable::ConsistencyNotMet).into(),
             NoKeyspace::NotPermitted(_) => Reply::error(403, format!("Permission denied: {why}")),
             NoKeyspace::OtherModel(_) => Reply::error(500, why.to_string()),
         })?;
@@ -342,8 +354,8 @@ pub(super) fn head_and_body(
     charge: Option<Charge>,
 ) -> Response<Bytes> {
     let body = match charge {
-        Some(charge) => guarded(body.into(), charge),
-        None => body.into(),
+        Some(charge) => guarded(body, charge),
+        None => body,
     };
     let mut response = Response::new(body);
     *response.status_mut() =

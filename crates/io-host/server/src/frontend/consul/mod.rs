@@ -1,8 +1,9 @@
 //! Serves Consul clients.
 //!
-//! `http` implements the API under `/v1/`, and `driver` performs the I/O for each call. `embedded`
-//! hosts the node's agent, and `dns` serves DNS queries. `service` holds their shared state. `lone`
-//! serves requests before the node has joined a cluster.
+//! `http` implements the API under `/v1/`, and `driver` performs the I/O for each call, with
+//! `shared_reads` for identical blocking queries. `embedded` hosts the node's agent, and `dns`
+//! serves DNS queries. `service` holds their shared state. `lone` serves requests before the node
+//! has joined a cluster.
 
 mod dns;
 mod driver;
@@ -10,6 +11,7 @@ mod embedded;
 mod http;
 mod lone;
 mod service;
+mod shared_reads;
 
 use super::converters::{self, Converters};
 use crate::auth::dispatcher::Dispatcher;
@@ -45,6 +47,7 @@ pub(super) fn start(
         servers_kept: config.servers_kept,
         converters: Converters::new(low_priority, &dispatcher.metrics().counted),
         setup: setup(dispatcher),
+        evaluations: Default::default(),
         node: agent.inspect(|it| it.node().name.clone()),
         agent,
     });

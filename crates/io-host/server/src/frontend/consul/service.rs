@@ -1,5 +1,6 @@
 //! State shared by a node's Consul listeners.
 
+use super::driver::Evaluations;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::service::consul::ConsulKeyspace;
 use crate::auth::service::setup::KeyspaceSetup;
@@ -15,6 +16,7 @@ pub(in crate::frontend) struct ConsulService {
     pub(super) settings: Arc<ConsulSettings>,
     /// Worker threads that convert large requests and replies.
     pub(super) converters: Converters,
+    pub(super) evaluations: Evaluations,
     pub(super) setup: KeyspaceSetup,
     pub(super) agent: Arc<Runtime>,
     /// The agent's node name.

@@ -2,6 +2,7 @@
 
 mod checks;
 mod guards;
+mod sharing;
 
 use crate::world::World;
 use crate::world::consul::{Consul, eventually};

@@ -4,6 +4,7 @@
 //! A driver performs each [`Step`] and passes the result to the method named in that step's
 //! documentation. The server and the simulator each implement a driver.
 
+use super::evaluation::Evaluation;
 use super::{Blocking, Call, Cluster, ClusterRender, NamedServer, Render};
 use crate::consul::reply::Reply;
 use alloc::boxed::Box;
@@ -15,6 +16,7 @@ use consul::{
     WatchFilter,
 };
 use core::mem::take;
+use core::ops::ControlFlow;
 use core::time::Duration;
 use model::{BadRequest, Consistency, RequestError, Unavailable, UnknownOutcome};
 
@@ -33,7 +35,8 @@ const NO_CONTACT: Duration = Duration::from_millis(u32::MAX as u64);
 /// The next action for the driver to perform.
 #[derive(Debug)]
 pub enum Step {
-    /// Read from the keyspace, then call [`Exchange::on_result`].
+    /// Read from the keyspace, then call [`Exchange::on_result`]. For a blocking query, a driver
+    /// may call [`Exchange::on_evaluation`] instead.
     Read {
         /// The query to execute.
         query: Query,
@@ -150,6 +153,12 @@ struct Held {
     purpose: Purpose,
 }
 
+impl Held {
+    fn evaluate(&self, Served { response, freshness }: &Served) -> Evaluation {
+        Evaluation::new(response, freshness.linearizable, (self.render)(response))
+    }
+}
+
 /// The reason why a blocking query is reading.
 #[derive(Clone, Copy)]
 enum Purpose {
@@ -248,16 +257,14 @@ impl Exchange {
 
     /// Handles the result of a [`Step::Read`] or [`Step::Write`].
     pub fn on_result(&mut self, result: Result<Served, RequestError>) -> Step {
-        let result = match (self.attempt.take(), result) {
-            (Some(attempt), Err(why)) if is_retryable(why) && attempt.number < ATTEMPTS_MAX => {
-                return self.send(Attempt { number: attempt.number + 1, ..attempt });
-            }
-            // Reads have no side effects, so their outcome is never reported as unknown.
-            (Some(_), Err(RequestError::Unknown(_))) => Err(Unavailable::NoLeader.into()),
-            (_, result) => result,
+        if let Stage::Held(held) = &self.stage {
+            return self.on_evaluation(result.map(|it| held.evaluate(&it)));
+        }
+        let result = match self.end_attempt(result) {
+            ControlFlow::Continue(result) => result,
+            ControlFlow::Break(retry) => return retry,
         };
         let (stage, Served { response, freshness }) = match (take(&mut self.stage), result) {
-            (Stage::Held(held), result) => return self.on_held_result(held, result),
             (
                 Stage::Trying { fallback, render },
                 Err(RequestError::Bad(BadRequest::NeedsUpgrade)),
@@ -315,6 +322,43 @@ impl Exchange {
                 unexpected_step()
             }
         }
+    }
+
+    /// Renders the result of a blocking query's [`Step::Read`]. Returns `None` for all other calls.
+    #[must_use]
+    pub fn evaluate(&self, served: &Served) -> Option<Evaluation> {
+        if let Stage::Held(held) = &self.stage { Some(held.evaluate(served)) } else { None }
+    }
+
+    /// Handles the rendered result of a blocking query's [`Step::Read`].
+    ///
+    /// The result may come from another exchange with the same caller, query, consistency level and
+    /// [rendering key](crate::consul::rendering_key), if its read began after this step was
+    /// returned.
+    pub fn on_evaluation(&mut self, result: Result<Evaluation, RequestError>) -> Step {
+        let result = match self.end_attempt(result) {
+            ControlFlow::Continue(result) => result,
+            ControlFlow::Break(retry) => return retry,
+        };
+        let Stage::Held(held) = take(&mut self.stage) else { return unexpected_step() };
+        self.on_held_result(held, result)
+    }
+
+    /// Breaks with the next attempt if a read should be retried, and otherwise continues with the
+    /// result to handle.
+    fn end_attempt<T>(
+        &mut self,
+        result: Result<T, RequestError>,
+    ) -> ControlFlow<Step, Result<T, RequestError>> {
+        ControlFlow::Continue(match (self.attempt.take(), result) {
+            (Some(attempt), Err(why)) if is_retryable(why) && attempt.number < ATTEMPTS_MAX => {
+                return ControlFlow::Break(
+                    self.send(Attempt { number: attempt.number + 1, ..attempt }),
+                );
+            }
+            (Some(_), Err(why)) => Err(without_effect(why)),
+            (_, result) => result,
+        })
     }
 
     /// Handles the end of a [`Step::Wait`].
@@ -384,34 +428,33 @@ impl Exchange {
     fn on_held_result(
         &mut self,
         mut held: Box<Held>,
-        result: Result<Served, RequestError>,
+        result: Result<Evaluation, RequestError>,
     ) -> Step {
-        let (response, is_linearizable) = match (held.purpose, result) {
+        let result = match (held.purpose, result) {
             // The change was committed after the previous read, so a local read that includes it is
             // at least as fresh.
             (Purpose::CompareLocally(change), Ok(it))
-                if it.response.revision >= change
+                if it.revision >= change
                     && (held.was_linearizable || held.level == Consistency::EVENTUAL) =>
             {
-                (it.response, held.was_linearizable)
+                Evaluation { is_linearizable: held.was_linearizable, ..it }
             }
             (Purpose::CompareLocally(_), _) => return self.read_again(held, Purpose::Compare),
-            (_, Ok(it)) => (it.response, it.freshness.linearizable),
+            (_, Ok(it)) => it,
             (_, Err(why)) => return Step::Reply(why.into()),
         };
         let is_end = matches!(held.purpose, Purpose::End);
         // A replica that is behind the client would return a lower index, so query the leader
         // instead. A node without a replica may use a different replica for each read, so only this
         // final read can be checked.
-        if is_end && !is_linearizable && held.blocking.is_ahead_of(response.revision) {
+        if is_end && !result.is_linearizable && held.blocking.is_ahead_of(result.revision) {
             return self.read(Stage::Reading(held.render), held.query, Consistency::LINEARIZABLE);
         }
-        let reply = (held.render)(&response);
-        if is_end || held.blocking.is_over(&response, &reply) {
-            return self.reply_to_read(reply, is_linearizable);
+        if is_end || held.blocking.is_over(&result) {
+            return self.reply_to_read(result.reply, result.is_linearizable);
         }
-        held.was_linearizable = is_linearizable;
-        self.wait(held, response.revision)
+        held.was_linearizable = result.is_linearizable;
+        self.wait(held, result.revision)
     }
 
     fn wait(&mut self, mut held: Box<Held>, after: Revision) -> Step {
@@ -482,6 +525,20 @@ impl Exchange {
         }
         self.stage = Stage::Contact(reply);
         Step::FindContact
+    }
+}
+
+/// Converts an error for a request that cannot have had any effect, such as a read, so that its
+/// outcome is not reported as unknown. A timeout is no sign of a missing leader. A driver that
+/// knows of one must report that itself.
+#[must_use]
+pub const fn without_effect(why: RequestError) -> RequestError {
+    match why {
+        RequestError::Unknown(UnknownOutcome::TimedOut) => {
+            RequestError::Unavailable(Unavailable::ConsistencyNotMet)
+        }
+        RequestError::Unknown(_) => RequestError::Unavailable(Unavailable::NoLeader),
+        other => other,
     }
 }
 

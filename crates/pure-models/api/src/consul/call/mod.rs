@@ -1,10 +1,12 @@
 //! The operations that a request can ask a node to perform, and the rule that decides when a
 //! blocking query completes.
 //!
-//! `tokens` identifies the caller, `exchange` drives a call to completion, and `tokenless` tracks
-//! the agents that send requests without a token.
+//! `tokens` identifies the caller, `exchange` drives a call to completion, `evaluation` lets
+//! blocking queries share a result, and `tokenless` tracks the agents that send requests without a
+//! token.
 
 pub(super) mod dns_settings;
+pub(super) mod evaluation;
 pub(super) mod exchange;
 pub(super) mod tokenless;
 pub(super) mod tokens;
@@ -22,6 +24,7 @@ use consul::{Action, Command, DefaultPolicy, Node, Query, Read, Response, Secret
 use core::net::IpAddr;
 use core::time::Duration;
 use dns_settings::DnsSettings;
+use evaluation::Evaluation;
 use model::Consistency;
 use tokenless::TokenlessAgents;
 
@@ -337,9 +340,10 @@ impl Blocking {
         Self { wait, known, content: None, is_index: false }
     }
 
-    /// Returns true if the query is complete and `reply` should be sent. The caller must pass in
+    /// Returns true if the query is complete and the reply should be sent. The caller must pass in
     /// the result of every read, and read again after every subsequent change.
-    fn is_over(&mut self, response: &Response, reply: &Reply) -> bool {
+    fn is_over(&mut self, result: &Evaluation) -> bool {
+        let reply = &result.reply;
         if !matches!(reply.status, 200 | 404) {
             return true;
         }
@@ -347,16 +351,16 @@ impl Blocking {
             return tag != self.known;
         }
         self.is_index = true;
-        let content = Some(reply.fingerprint());
+        let content = Some(result.fingerprint);
         // Compare the content too, since a change in the caller's permissions can alter the result
         // without raising the index.
-        if response.index.0 > self.known
-            || self.content.is_some() && !self.is_ahead_of(response.revision)
+        if result.index.0 > self.known
+            || self.content.is_some() && !self.is_ahead_of(result.revision)
         {
             return self.content != content;
         }
         // A replica that is behind the client does not have the client's result yet.
-        self.content = content.filter(|_| !self.is_ahead_of(response.revision));
+        self.content = content.filter(|_| !self.is_ahead_of(result.revision));
         false
     }
 

@@ -111,6 +111,6 @@ mod tests {
     fn object_filter_handles_many_entries() {
         let filter = Filter(parse::program("Port == 7", Entry::Service).ok());
         let entries = (0..10_000).map(|it| (it.to_string(), json!({ "Port": it })));
-        assert_eq!(filter.object(entries).body, br#"{"7":{"Port":7}}"#);
+        assert_eq!(&filter.object(entries).body[..], br#"{"7":{"Port":7}}"#);
     }
 }

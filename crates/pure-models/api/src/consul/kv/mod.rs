@@ -313,7 +313,7 @@ mod tests {
         let pair = consul::Pair { value, flags: 0, lock_index: 0, session: None };
         let value = Value::Pair(pair);
         let row = Row { key: "kv/k".into(), created: Revision(1), modified: Revision(2), value };
-        let body = pairs(&alloc::vec![Arc::new(row); 3]).body;
+        let body = pairs(&alloc::vec![Arc::new(row); 3]).body.to_vec();
         assert!(body.len() > 360_000);
         assert!(body.capacity() < body.len() + 3 * PAIR_JSON_BYTES);
     }

@@ -83,6 +83,9 @@ impl Expected {
             (RequestError::Forbidden(_), _) => Some(Code::NoAuth),
             (RequestError::Unavailable(Unavailable::NoSpace), _) => Some(Code::QuotaExceeded),
             (RequestError::Bad(BadRequest::TooLarge), _) => Some(Code::MarshallingError),
+            (RequestError::Unavailable(Unavailable::TooManyRequests), _) => {
+                return Err(Disconnect("the server is overloaded"));
+            }
             _ => return Err(Disconnect("the keyspace is unavailable")),
         })
     }

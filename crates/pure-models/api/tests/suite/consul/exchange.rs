@@ -47,6 +47,22 @@ fn a_query_with_a_future_index_does_not_read_before_that_index() {
 }
 
 #[test]
+fn a_read_that_times_out_is_not_reported_as_a_missing_leader() {
+    let cases: [(RequestError, _, _); 3] = [
+        (UnknownOutcome::TimedOut.into(), 500, "Request timed out"),
+        (Unavailable::TooManyRequests.into(), 429, "Too many requests"),
+        (Unavailable::NoLeader.into(), 500, "No cluster leader"),
+    ];
+    for path in ["kv/k", "kv/k?index=7"] {
+        for (why, status, text) in cases {
+            let step = begin(&Site::new(), "GET", path).0.on_result(Err(why));
+            let Step::Reply(reply) = step else { panic!("{step:?}") };
+            assert!(reply.status == status && reply.body.starts_with(text.as_bytes()), "{reply:?}");
+        }
+    }
+}
+
+#[test]
 fn only_reads_are_retried_and_their_outcome_is_never_unknown() {
     let lost = RequestError::Unknown(UnknownOutcome::LeaderChanged);
     let reason = |step: Step| match step {

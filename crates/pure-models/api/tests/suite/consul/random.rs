@@ -124,7 +124,9 @@ fn whenever_a_result_changes_its_index_rises_and_its_watch_fires() {
         let responses = reads
             .iter()
             .map(|(query, render)| (without_outputs(site.machine.query(query)), render));
-        responses.map(|(response, render)| (response.index, render(&response).body)).collect()
+        responses
+            .map(|(response, render)| (response.index, render(&response).body.to_vec()))
+            .collect()
     };
     let mut before = look(&site);
     for step in 0..1500 {

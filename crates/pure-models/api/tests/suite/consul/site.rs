@@ -247,7 +247,7 @@ impl Site {
         let target = link::target(&context.settings) + &link::parameters(call);
         let routed = route("PUT", &target, link::encode(call).into(), &context);
         let reply = self.exchange(routed.unwrap_or_else(|it| panic!("{call:?}: {}", text_of(&it))));
-        link::decode(reply.status, reply.body.into())
+        link::decode(reply.status, reply.body)
     }
 
     /// Lets every agent perform its pending work.

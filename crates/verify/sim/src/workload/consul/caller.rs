@@ -278,7 +278,7 @@ impl Caller {
                 self.abandon_session(now, history);
             }
             Requested::Acquire { session, .. } if self.has(session) => {
-                self.on_acquire(is_ok && reply.body == b"true", now, history);
+                self.on_acquire(is_ok && reply.body == "true", now, history);
             }
             Requested::Release { session, .. } if self.has(session) && is_ok => {
                 self.set_lock(Lock::Free)

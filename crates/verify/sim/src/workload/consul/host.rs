@@ -229,7 +229,7 @@ impl Host {
         let is_awaited =
             run == self.run && self.away_until <= now && self.calls.remove(&id).is_some();
         let Some(agent) = self.agent.as_mut().filter(|_| is_awaited) else { return false };
-        agent.on_result(id, link::decode(reply.status, reply.body.clone().into()), now);
+        agent.on_result(id, link::decode(reply.status, reply.body.clone()), now);
         accepted_heartbeat(call, reply).is_some()
     }
 
@@ -292,7 +292,7 @@ impl Host {
 /// Returns the response to a call if it is a heartbeat that the servers accepted.
 fn accepted_heartbeat(call: &Call, reply: &Reply) -> Option<Response> {
     let Call::Heartbeat { .. } = call else { return None };
-    let response: Response = link::decode(reply.status, reply.body.clone().into()).ok()?;
+    let response: Response = link::decode(reply.status, reply.body.clone()).ok()?;
     response.rejection().is_none().then_some(response)
 }
 

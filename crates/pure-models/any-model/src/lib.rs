@@ -18,6 +18,7 @@ pub mod purpose;
 pub mod request;
 pub mod sharding;
 mod state;
+pub mod stream;
 
 pub use list::ServiceKind;
 pub use request::{Change, Command, Events, Filter, Query, ServiceResponse};

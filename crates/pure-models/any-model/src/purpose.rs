@@ -47,7 +47,9 @@ impl Query {
     /// Returns the purpose of the query.
     #[must_use]
     pub const fn purpose(&self) -> RequestPurpose {
-        use etcd::Query::{Alarms, EndedLeases, HashKv, Lease, LeaseKeys, LeaseTtl, Leases, Range, Txn};
+        use etcd::Query::{
+            Alarms, EndedLeases, HashKv, Lease, LeaseKeys, LeaseTtl, Leases, Range, Txn,
+        };
         let Self::Etcd(query) = self else { return self.service().purpose() };
         match query {
             Alarms => RequestPurpose::Description,

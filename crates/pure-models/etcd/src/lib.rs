@@ -29,9 +29,10 @@ pub use read::watch::{Events, WatchFilter};
 pub use request::check::check;
 pub use request::quota::cost;
 pub use request::{
-    AlarmChange, Command, Compact, Compare, CompareHow, CompareWith, DeleteRange, LeaseGrant,
-    LeaseQuery, LeaseStatus, Put, Query, RangeQuery, Sort, SortTarget, Txn, TxnOp,
+    AlarmChange, Command, Compact, Compare, CompareHow, CompareWith, DeleteRange, Delivery,
+    LeaseGrant, LeaseQuery, LeaseStatus, Put, Query, RangeQuery, Sort, SortTarget, Txn, TxnOp,
 };
+pub use response::parts::ScanEncoder;
 pub use response::{OpResult, REVISION_OF_SEVERAL, Response, TxnResult};
 pub use snapshot::{ByRevision, StoredVersion};
 pub use store::pair::{Fields, KeyValue};

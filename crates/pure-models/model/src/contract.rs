@@ -134,8 +134,9 @@ pub trait Query: Operation {
         Version::V1
     }
 
-    /// Returns the query to send to other nodes instead of this one, if they may be unable to decode
-    /// it at this cluster version. Its response must contain everything that this query returns.
+    /// Returns the query to send to other nodes instead of this one, if they may be unable to
+    /// decode it at this cluster version. Its response must contain everything that this query
+    /// returns.
     fn downgrade(&self, _: Version) -> Option<Self> {
         None
     }

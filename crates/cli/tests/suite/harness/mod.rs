@@ -7,6 +7,8 @@ pub(crate) mod disk;
 pub(crate) mod http;
 #[cfg(target_os = "linux")]
 pub(crate) mod network;
+#[cfg(target_os = "linux")]
+pub(crate) mod peak;
 pub(crate) mod proxy;
 pub(crate) mod zookeeper;
 

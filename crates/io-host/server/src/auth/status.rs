@@ -45,6 +45,8 @@ pub(crate) fn failure(response: &Response) -> Option<Status> {
         | Response::KeyspaceStatus(_)
         | Response::Snapshot(_)
         | Response::Values(_)
+        | Response::Streamed(_)
+        | Response::Part(_)
         | Response::Deferred(_)
         | Response::Encoded(_)
         | Response::Done => None,

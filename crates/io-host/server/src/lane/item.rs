@@ -4,7 +4,7 @@ use crate::lane::responses::Responder;
 use crate::lane::watch_queue::WatchQueue;
 use base::{KeyspaceId, RequestId, Time, WatchKey};
 use model::value::ValueNeeds;
-use node::event::{ClientOutput, ConnectionId, Event, Request, WatchOpen};
+use node::event::{ClientOutput, ConnectionId, Event, RemoteParts, Request, WatchOpen};
 use std::sync::Arc;
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -28,6 +28,9 @@ pub(crate) enum InboxItem {
     /// A request to load large values for a range scan or a backup. Each scan or backup has at most
     /// one of these in flight.
     Values { id: RequestId, needs: Box<ValueNeeds>, responder: Responder },
+    /// A request for the next part of a range from another node. Each range has at most one of
+    /// these in flight.
+    Part { id: RequestId, parts: RemoteParts, responder: Responder },
     /// Discards a request whose client is no longer waiting.
     Forget(RequestId),
     /// Opens a watch.

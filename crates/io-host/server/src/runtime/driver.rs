@@ -356,6 +356,10 @@ impl Waiters {
                 self.requests.insert(id, (responder, None));
                 Event::LoadValues { id, needs }
             }
+            InboxItem::Part { id, parts, responder } => {
+                self.requests.insert(id, (responder, None));
+                Event::NextPart { id, parts }
+            }
             InboxItem::Forget(id) => {
                 self.finish(id, "abandoned");
                 Event::Forget { id }

@@ -70,7 +70,7 @@ pub(crate) enum Suspended {
     Replica(GroupId),
     /// A response that needs values, with its deadline.
     Response(Box<QueuedResponse>, Time),
-    /// A part of a backup that is being sent to another node.
+    /// A part of a backup or a scan that is being sent to another node.
     Part(PeerCall, PartId),
     /// The response to a peer that cannot read a value. The read is only attempted once, because
     /// two nodes could otherwise request the value from each other forever.

@@ -26,6 +26,7 @@ pub use crate::request::response::{
     MoveObstacle, NO_TERM, Queues, Response, Served, ShardName, ShardStatus, StalledMove, Status,
     ValueCounts, VersionStatus, WatchEvent,
 };
+pub use crate::request::stream::{RemoteParts, Streamed};
 pub use crate::request::{Body, MemberChange, Request, StateQuery, WatchOpen};
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -138,6 +139,14 @@ pub enum Event {
         /// The values to load. Permissions are not checked again, because the handles come from an
         /// authorized read.
         needs: Box<ValueNeeds>,
+    },
+    /// Fetches the next part of a [`Response::Streamed`] from another node. The lane responds as it
+    /// does to a request, with [`Response::Part`] or an error.
+    NextPart {
+        /// The ID that matches the response to this request. IDs are never reused.
+        id: RequestId,
+        /// The response to continue. Only one of its parts may be requested at a time.
+        parts: RemoteParts,
     },
     /// The client disconnected and no longer needs a response. The request may still take effect.
     Forget {

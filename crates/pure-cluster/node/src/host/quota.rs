@@ -56,6 +56,10 @@ impl Quotas {
         Self { limits, ..Self::default() }
     }
 
+    pub(crate) const fn data_bytes_max(&self) -> Option<u64> {
+        self.limits.data_bytes
+    }
+
     pub(crate) const fn used(&self) -> u64 {
         self.used
     }

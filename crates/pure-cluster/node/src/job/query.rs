@@ -2,8 +2,9 @@
 
 use super::outcome::Outcome;
 use crate::request::admission::QueuedResponse;
-use crate::request::forwarding::encode_response;
+use crate::request::forwarding::encode_within;
 use crate::request::response::Response;
+use crate::request::transit::TransitBudget;
 use crate::state::read::read_again;
 use alloc::boxed::Box;
 
@@ -11,8 +12,8 @@ use alloc::boxed::Box;
 #[derive(Debug)]
 pub(crate) struct SnapshotQuery {
     pub(crate) read: Box<QueuedResponse>,
-    /// For a read on behalf of a peer, the maximum response size that the job should encode.
-    pub(crate) encoded_bytes_max: Option<usize>,
+    /// For a read on behalf of a peer, the memory in which the job encodes the response.
+    pub(crate) encoding: Option<TransitBudget>,
 }
 
 impl SnapshotQuery {
@@ -21,11 +22,14 @@ impl SnapshotQuery {
         base::sometimes!(ReadOnSnapshot);
         let QueuedResponse { served, response, .. } = &mut *self.read;
         read_again(response, None);
-        if matches!(response, Response::Service(_))
-            && self.encoded_bytes_max.is_some_and(|most| response.service_bytes() <= most)
+        if matches!(response, Response::Service(it) if !it.is_scan())
+            && let Some(budget) = &self.encoding
         {
             base::sometimes!(RoutedReadOnSnapshot);
-            *response = Response::Encoded(encode_response(served.as_ref(), response));
+            *response = match encode_within(budget, served.as_ref(), response) {
+                Ok(body) => Response::Encoded(body),
+                Err(shortage) => Response::Error(shortage.into()),
+            };
         }
         Outcome::Queried(self.read)
     }

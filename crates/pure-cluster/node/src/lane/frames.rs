@@ -126,13 +126,7 @@ impl Lane {
                 router.remote.on_part(host, now, call(call_id), part, is_last, &body)?;
             }
             PeerMessage::ResponsePartRequest { call_id, part } => {
-                router.remote.on_part_request(
-                    &mut host.net,
-                    &mut host.disk,
-                    call(call_id),
-                    group,
-                    part,
-                );
+                router.remote.on_part_request(host, now, call(call_id), group, part);
             }
             PeerMessage::ValueRequest { name, stuck_at } => {
                 if !values::on_request(host, from, group, &name) && stuck_at.0 > 0 {

@@ -214,6 +214,7 @@ impl Lane {
                 host.groups.served_locally(GroupId::METADATA),
                 Response::Values(*needs),
             ),
+            Event::NextPart { id, parts } => router.remote.streams.fetch(host, now, id, &parts),
             Event::Forget { id } => {
                 host.requests.abandon(id);
                 host.disk.values.forget(id);
@@ -389,6 +390,7 @@ impl Lane {
         out: &mut Vec<Action>,
     ) {
         self.authorizer.expire(&mut self.host.requests, ids);
+        self.expensive_reads.expire(&mut self.host.requests, ids);
         self.router.remote.expire(&mut self.host.requests, ids);
         self.host.with_replica(now, out, group, |replica, turn| replica.expire(turn, ids));
     }
@@ -487,6 +489,7 @@ impl Lane {
         self.host.requests.fail_deferred(STOPPED);
         let waiting =
             self.host.requests.drain().into_iter().chain(self.host.disk.values.requests());
+        let waiting = waiting.chain(self.router.remote.streams.requests());
         for id in waiting.filter(|id| !Subrequests::is_subrequest(*id)) {
             out.push(Action::Respond { id, served: None, response: Response::Error(STOPPED) });
         }
@@ -497,7 +500,9 @@ impl Lane {
 }
 
 fn reject_after_halt(event: &Event, out: &mut Vec<Action>) {
-    if let Event::Request { id, .. } | Event::LoadValues { id, .. } = *event {
+    if let Event::Request { id, .. } | Event::LoadValues { id, .. } | Event::NextPart { id, .. } =
+        *event
+    {
         out.push(Action::Respond { id, served: None, response: Response::Error(STOPPED) });
     }
     diverged::reject_opening(event, STOPPED, out);

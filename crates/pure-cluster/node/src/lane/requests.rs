@@ -14,6 +14,7 @@ use crate::pipeline::authorizer::users_are_trusted;
 use crate::pipeline::execute;
 use crate::pipeline::execute::{ExecuteResult, Execution};
 use crate::pipeline::router;
+use crate::pipeline::router::parts::CallKind;
 use crate::pipeline::router::references;
 use crate::pipeline::subrequests::ChangeOfUsers;
 use crate::pipeline::subrequests::{Continuation, QueuedRequest, Subrequests};
@@ -270,10 +271,10 @@ impl Lane {
     /// Starts jobs for queued expensive reads, as far as capacity allows.
     pub(super) fn start_expensive_reads(&mut self, out: &mut Vec<Action>) {
         while let Some(read) = self.expensive_reads.start(&mut self.host) {
-            let mut job = SnapshotQuery { read: Box::new(read), encoded_bytes_max: None };
+            let mut job = SnapshotQuery { read: Box::new(read), encoding: None };
             match self.subrequests.continuation(job.read.id) {
                 Some(Continuation::Peer { .. }) => {
-                    job.encoded_bytes_max = Some(self.router.remote.space_for_read());
+                    job.encoding = Some(self.router.remote.budget(&self.host, CallKind::Read));
                 }
                 Some(Continuation::Client(id)) => self.clients.pause_events(*id),
                 _ => {}

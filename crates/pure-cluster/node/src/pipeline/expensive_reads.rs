@@ -12,11 +12,11 @@ use crate::host::groups::Groups;
 use crate::job::JobKind;
 use crate::request::admission::{QueuedResponse, Requests};
 use crate::request::{Body, Request, cost};
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use base::id::source_of;
 use base::limits::{READ_SNAPSHOTS_MAX, REQUESTS_MAX};
-use base::{GroupId, Time, sometimes};
+use base::{GroupId, RequestId, Time, sometimes};
 use model::{Unavailable, UnknownOutcome};
 
 /// The unit of fair queueing: a keyspace and a client address, as identified by [`source_of`].
@@ -34,6 +34,8 @@ pub(crate) struct ExpensiveReads {
     queues: BTreeMap<Share, VecDeque<QueuedResponse>>,
     /// The keys of `queues`, in round-robin order (I295).
     turns: VecDeque<Share>,
+    /// The queued and running reads.
+    ids: BTreeSet<RequestId>,
     waiting: usize,
     running: usize,
 }
@@ -68,6 +70,7 @@ impl ExpensiveReads {
         } else if let Err(why) = host.requests.admit(now, queued.id, &request, group, bytes) {
             host.requests.reject(queued.id, why);
         } else {
+            self.ids.insert(queued.id);
             self.turns.extend((own == 0).then_some(share));
             self.queues.entry(share).or_default().push_back(queued);
             self.waiting += 1;
@@ -89,16 +92,26 @@ impl ExpensiveReads {
             } else {
                 self.turns.push_back(share);
             }
+            self.ids.remove(&queued.id);
             if !host.requests.has(queued.id) {
                 host.requests.finish(queued.id);
             } else if let Err(why) = take_snapshot(&host.groups, &mut queued) {
                 host.requests.fail(queued.id, why);
             } else {
+                self.ids.insert(queued.id);
                 self.running += 1;
                 return Some(queued);
             }
         }
         None
+    }
+
+    /// Rejects the reads that have reached the request timeout. They had already met their
+    /// consistency level, so the node's load is the only reason why they are late.
+    pub(crate) fn expire(&self, requests: &mut Requests, expired: &BTreeSet<RequestId>) {
+        for id in expired.intersection(&self.ids) {
+            requests.fail(*id, Unavailable::TooManyRequests);
+        }
     }
 
     /// Sends the result of a finished job to its caller.
@@ -109,6 +122,7 @@ impl ExpensiveReads {
         out: &mut Vec<Action>,
     ) {
         self.running -= 1;
+        self.ids.remove(&done.id);
         if requests.finish(done.id) {
             requests.respond(done.id, done.served, done.response);
         } else {

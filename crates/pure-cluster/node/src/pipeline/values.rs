@@ -81,9 +81,7 @@ pub(crate) fn resume(
             (Suspended::Response(queued, _), Err(failure)) => {
                 fail(&mut host.requests, *queued, failure)
             }
-            (Suspended::Part(call, part), _) => {
-                remote.resume_part(&mut host.net, &mut host.disk, call, part, outcome)
-            }
+            (Suspended::Part(call, part), _) => remote.resume_part(host, now, call, part, outcome),
             (Suspended::Peer { to, group, value }, _) => {
                 send_value(&mut host.net, to, group, &value)
             }

@@ -40,9 +40,11 @@ impl Replica {
             (!self.state.is_swept()).then_some(self.writes.next_sweep()),
             self.writes.pending.deadline(),
             self.reads.deadline(),
-            // A response at the end of a turn can start another read, for example after a permission
-            // check. That read must not wait for an unrelated event to start the next turn.
-            (self.reads.pending.any_gathered() && self.log.leader().is_some()).then_some(Time::ZERO),
+            // A response at the end of a turn can start another read, for example after a
+            // permission check. That read must not wait for an unrelated event to start the next
+            // turn.
+            (self.reads.pending.any_gathered() && self.log.leader().is_some())
+                .then_some(Time::ZERO),
             service.and_then(|_| self.watches.deadline()),
             self.checkpoints.deadline(self.log.election_timeout),
         ];

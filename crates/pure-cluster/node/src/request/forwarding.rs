@@ -3,10 +3,12 @@
 use super::poll::{Poll, PollResponse};
 use super::response::{Response, Served};
 use super::snapshot::Snapshot;
+use super::transit::{Shortage, TransitBudget};
 use super::{Body, Request, StateQuery};
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use any_model::stream::PartEncoder;
 use any_model::{Command, Query, ServiceResponse};
 use base::codec::{Codec, Read, Reader, Writer, invalid};
 use base::consistency::{Freshness, Positions};
@@ -33,6 +35,12 @@ const SERVICE: u8 = 2;
 const CHANGES: u8 = 3;
 const SNAPSHOT: u8 = 4;
 const EXPORTED: u8 = 5;
+
+/// The maximum number of response bytes in one message.
+pub(crate) const PART_BYTES_MAX: usize = 2 << 20;
+
+/// The maximum size of a response that is encoded or decoded in one piece.
+pub(crate) const RESPONSE_BYTES_MAX: usize = 1 << 30;
 
 /// The caller name used for a node's internal requests. It is not a valid user name.
 const NODE: &[u8] = &[0];
@@ -176,10 +184,7 @@ pub(crate) fn encode_response(served: Option<&Served>, response: &Response) -> B
         bytes
     };
     let begin = |kind: u8, served: &Served, put: &dyn Fn(&mut Vec<u8>)| {
-        let mut bytes = Vec::from([kind]);
-        let position = [served.group.0, served.index.0, served.term];
-        position.into_iter().for_each(|it| bytes.put_varint(it));
-        served.freshness.put(&mut bytes);
+        let mut bytes = encode_head(kind, served);
         put(&mut bytes);
         bytes
     };
@@ -193,6 +198,61 @@ pub(crate) fn encode_response(served: Option<&Served>, response: &Response) -> B
         (Some(served), Response::Snapshot(it)) => begin(SNAPSHOT, served, &|out| it.put_head(out)),
         _ => error(Unavailable::Elsewhere.into()),
     })
+}
+
+fn encode_head(kind: u8, served: &Served) -> Vec<u8> {
+    let mut bytes = Vec::from([kind]);
+    let position = [served.group.0, served.index.0, served.term];
+    position.into_iter().for_each(|it| bytes.put_varint(it));
+    served.freshness.put(&mut bytes);
+    bytes
+}
+
+/// Like [`encode_response`], but first reserves memory for a response that needs several messages.
+pub(crate) fn encode_within(
+    budget: &TransitBudget,
+    served: Option<&Served>,
+    response: &Response,
+) -> Result<Bytes, Shortage> {
+    if let Response::Encoded(body) = response {
+        return Ok(body.clone());
+    }
+    let mut reserved = budget.memory.nothing();
+    let mut reserve = |bytes| match bytes {
+        ..=PART_BYTES_MAX => Ok(()),
+        _ if bytes > RESPONSE_BYTES_MAX => Err(Shortage::TooLarge),
+        _ => budget.resize(&mut reserved, bytes),
+    };
+    reserve(response.service_bytes())?;
+    let body = encode_response(served, response);
+    reserve(body.len())?;
+    Ok(if reserved.bytes() == 0 { body } else { reserved.attach(body) })
+}
+
+/// Encodes the start of a scan, and returns it with the encoder for the rest. Returns `None` if the
+/// response is not a scan.
+pub(crate) fn encode_scan(
+    served: &Served,
+    scan: ServiceResponse,
+) -> Option<(Vec<u8>, PartEncoder)> {
+    let mut head = encode_head(SERVICE, served);
+    PartEncoder::new(scan, &mut head).map(|encoder| (head, encoder))
+}
+
+/// Returns the memory needed to receive and decode `bytes` bytes of a response of this kind, which
+/// is its first byte. Decoding copies everything except the chunks of a snapshot.
+pub(crate) const fn memory_to_decode(kind: u8, bytes: usize) -> usize {
+    if kind == SNAPSHOT { bytes } else { 2 * bytes }
+}
+
+/// Splits the first part of a response into its position and the start of the data model's
+/// encoding.
+pub(crate) fn decode_first_part(part: &Bytes) -> Read<(Served, Bytes)> {
+    let mut reader = Reader::new(part.clone());
+    match reader.u8()? {
+        SERVICE => Ok((take_served(&mut reader)?, part.slice(part.len() - reader.left()..))),
+        other => invalid("response type", other),
+    }
 }
 
 /// Decodes a response that was encoded by [`encode_response`].

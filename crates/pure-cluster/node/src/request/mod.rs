@@ -39,6 +39,8 @@ pub mod poll;
 pub mod response;
 pub(crate) mod rights;
 pub mod snapshot;
+pub mod stream;
+pub(crate) mod transit;
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -369,8 +371,8 @@ impl Request {
         }
     }
 
-    /// Returns the request to forward instead of this one, if other nodes may be unable to decode it
-    /// at this cluster version.
+    /// Returns the request to forward instead of this one, if other nodes may be unable to decode
+    /// it at this cluster version.
     pub(crate) fn downgrade(&self, version: Version) -> Option<Self> {
         let Body::Read(StateQuery::Service(query)) = &self.body else { return None };
         let body = Body::Read(query.downgrade(version)?.into());

@@ -4,6 +4,7 @@ use crate::request::deferred::DeferredRead;
 use crate::request::export::Exported;
 use crate::request::poll::PollResponse;
 use crate::request::snapshot::Snapshot;
+use crate::request::stream::Streamed;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -68,6 +69,10 @@ impl Served {
 pub enum Response {
     /// A response from the keyspace's data model.
     Service(ServiceResponse),
+    /// A response from the keyspace's data model that the caller reads in parts.
+    Streamed(Box<Streamed>),
+    /// The next part of a streamed response from another node.
+    Part(Bytes),
     /// The members, ordered by ID.
     Members(Vec<Member>),
     /// A member was added.

@@ -49,6 +49,7 @@ mod services;
 mod sick;
 mod space;
 mod stall;
+mod streams;
 mod suspicion;
 mod trust;
 mod turnover;

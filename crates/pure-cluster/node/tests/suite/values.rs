@@ -954,7 +954,8 @@ fn each_reader_gets_its_values_or_the_real_error_both_locally_and_through_anothe
     assert_outcomes(SingleReplica::new, &rows);
     let rows = [
         (Reader::Read, Obstacle::TooLarge, [Some(BadRequest::TooLarge.into()); 2]),
-        (Reader::Read, Obstacle::Busy, [Some(Unavailable::TooManyRequests.into()); 2]),
+        // A range for another node is read in parts, which are small loads.
+        (Reader::Read, Obstacle::Busy, [Some(Unavailable::TooManyRequests.into()), None]),
         (Reader::Entry, Obstacle::Busy, [None; 2]),
     ];
     assert_outcomes(SingleReplica::with_more_values_than_memory, &rows);

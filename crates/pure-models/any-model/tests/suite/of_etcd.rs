@@ -127,7 +127,7 @@ fn ranges(old: Revision) -> Vec<RangeQuery> {
         RangeQuery { limit: 1, modified: (1, 0), ..plain.clone() },
         RangeQuery { count_only: true, ..plain.clone() },
         RangeQuery { keys_only: true, ..plain.clone() },
-        RangeQuery { in_parts: true, ..plain.clone() },
+        RangeQuery { delivery: etcd::Delivery::Scan, ..plain.clone() },
         plain,
     ];
     let older = newest.clone().map(|it| RangeQuery { revision: Some(old), ..it });

@@ -3,7 +3,7 @@
 
 use crate::request::keys::{is_range_unbounded, is_txn_unbounded, of_txn};
 use crate::request::quota::cost;
-use crate::request::{Command, LeaseGrant, LeaseQuery, LeaseStatus, Query};
+use crate::request::{Command, Delivery, LeaseGrant, LeaseQuery, LeaseStatus, Query};
 use crate::response::{OpResult, Response};
 use alloc::borrow::Cow;
 use alloc::vec::Vec;
@@ -191,7 +191,8 @@ impl Operation for Query {
     fn has_large_response(&self, in_parts: bool) -> bool {
         match self {
             Self::Range(query) => {
-                !(in_parts && query.in_parts && query.is_plain()) && is_range_unbounded(query)
+                !(in_parts && query.delivery != Delivery::Whole && query.is_plain())
+                    && is_range_unbounded(query)
             }
             Self::Txn(txn) => is_txn_unbounded(txn),
             _ => false,
@@ -210,7 +211,9 @@ impl Operation for Query {
                 of_txn(txn, &mut |range, _| ranges.push(range.into_owned()));
                 shards.one(&ranges).map(Route::One)
             }
-            Self::Lease(LeaseQuery { id, renew: true }) | Self::LeaseTtl(id) => Ok(Route::One(shards.of_session(*id))),
+            Self::Lease(LeaseQuery { id, renew: true }) | Self::LeaseTtl(id) => {
+                Ok(Route::One(shards.of_session(*id)))
+            }
             Self::Lease(LeaseQuery { id, renew: false }) => {
                 let home = shards.of_session(*id);
                 let others = (0..shards.count).filter(|shard| *shard != home);

@@ -2,7 +2,7 @@
 //! regardless of the size of the range.
 
 use super::range::{self, RangeResult};
-use crate::request::RangeQuery;
+use crate::request::{Delivery, RangeQuery};
 use crate::store::Store;
 use crate::store::pair::{Fields, KeyValue, Pair};
 use alloc::boxed::Box;
@@ -14,7 +14,7 @@ use model::value::ValueNeeds;
 use model::{KeyRange, Meter};
 
 /// The approximate size of a pair's numeric fields in a response.
-const PAIR_HEAD_BYTES: u64 = 16;
+pub(crate) const PAIR_HEAD_BYTES: u64 = 16;
 
 /// A cursor over the unread part of a range. Clones advance independently over the same snapshot.
 #[derive(Clone, Debug)]
@@ -65,13 +65,34 @@ impl Scan {
         self.more
     }
 
+    /// Returns the number of pairs that have not been read yet.
+    pub(crate) const fn left(&self) -> u64 {
+        self.left
+    }
+
+    /// Returns up to `count` pairs without loading their large values.
+    pub(crate) fn next_pairs(&mut self, count: usize) -> Vec<Pair> {
+        let pairs: Vec<Pair> = self.peek(u64::MAX, count).into_iter().cloned().collect();
+        self.pass(pairs.len(), pairs.last().cloned());
+        pairs
+    }
+
     /// Returns the next batch of pairs, stopping once their size reaches `bytes`. The batch is
     /// empty at the end of the scan.
     ///
     /// # Errors
     /// Returns the large values that have to be loaded first. The scan does not advance.
     pub fn next_part(&mut self, bytes: u64) -> Result<Vec<KeyValue>, ValueNeeds> {
-        let part = self.peek(bytes);
+        self.next_part_of(bytes, usize::MAX)
+    }
+
+    /// Like [`Self::next_part`], but returns at most `count` pairs.
+    pub(crate) fn next_part_of(
+        &mut self,
+        bytes: u64,
+        count: usize,
+    ) -> Result<Vec<KeyValue>, ValueNeeds> {
+        let part = self.peek(bytes, count);
         let mut needs = ValueNeeds::default();
         let respond = |pair: &&Pair| range::respond(Pair::clone(pair), self.keys_only, &mut needs);
         let kvs = part.iter().map(respond).collect();
@@ -92,7 +113,7 @@ impl Scan {
         bytes: u64,
         read: impl FnOnce(&[Fields<'_>], bool) -> T,
     ) -> Result<T, ValueNeeds> {
-        let part = self.peek(bytes);
+        let part = self.peek(bytes, usize::MAX);
         let mut needs = ValueNeeds::default();
         let load = |pair: &&Pair| needs.get(pair.large().filter(|_| !self.keys_only)?);
         let values: Vec<_> = part.iter().map(load).collect();
@@ -130,10 +151,10 @@ impl Scan {
         passed as u64 == count
     }
 
-    fn peek(&self, bytes: u64) -> Vec<&Pair> {
+    fn peek(&self, bytes: u64, count: usize) -> Vec<&Pair> {
         let mut part = Vec::new();
         let mut sum = 0;
-        for pair in self.store.pairs(&self.range, self.at) {
+        for pair in self.store.pairs(&self.range, self.at).take(count) {
             if part.len() as u64 == self.left || sum >= bytes {
                 break;
             }
@@ -175,14 +196,15 @@ pub(crate) fn respond_or_scan(
     meter: &mut Meter,
 ) -> Result<RangeResult, Box<Scan>> {
     let newest = store.revision();
-    if !query.in_parts || !query.is_plain() {
+    if query.delivery == Delivery::Whole || !query.is_plain() {
         return Ok(range::evaluate(store, query, newest, meter));
     }
     let at = query.revision.unwrap_or(newest);
     let limit = range::fetched(query).min(RANGE_PAIRS_AT_ONCE + 1);
     let page = store.range_within(&query.range, at, limit, meter.visits_to_interrupt());
     meter.charge(Meter::VISIT * page.visited);
-    if is_large(query, &page.pairs) {
+    // A stream may span many shards, whose small results would add up to a large one.
+    if query.delivery == Delivery::Stream || is_large(query, &page.pairs) {
         return Err(Box::new(Scan::new(store, query, at, page.count)));
     }
     Ok(range::response(page, query, &mut meter.needs))

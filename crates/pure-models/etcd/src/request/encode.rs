@@ -27,8 +27,8 @@
 //! are little-endian. Transactions can be nested up to `TXN_DEPTH_MAX` levels deep.
 
 use super::{
-    AlarmChange, Command, Compact, Compare, CompareHow, CompareWith, DeleteRange, LeaseGrant,
-    LeaseStatus, Put, Query, RangeQuery, Sort, SortTarget, Txn, TxnOp,
+    AlarmChange, Command, Compact, Compare, CompareHow, CompareWith, DeleteRange, Delivery,
+    LeaseGrant, LeaseStatus, Put, Query, RangeQuery, Sort, SortTarget, Txn, TxnOp,
 };
 use alloc::vec::Vec;
 use base::codec::{
@@ -207,7 +207,7 @@ impl Codec for RangeQuery {
             count_only: flags & query::COUNT_ONLY != 0,
             modified: (reader.varint()?, reader.varint()?),
             create: (reader.varint()?, reader.varint()?),
-            in_parts: false,
+            delivery: Delivery::Whole,
         })
     }
 }

@@ -57,9 +57,21 @@ pub struct RangeQuery {
     pub modified: (u64, u64),
     /// The inclusive minimum and maximum creation revision. 0 means no bound.
     pub create: (u64, u64),
-    /// Whether the caller can stream a large range in parts (see [`crate::Scan`]). This field is
-    /// not sent to other nodes.
-    pub in_parts: bool,
+    /// The forms in which the caller can receive a large range. This field is not sent to other
+    /// nodes.
+    pub delivery: Delivery,
+}
+
+/// The forms in which a caller can receive a large range. Only a range in key order without filters
+/// is ever delivered in parts.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Delivery {
+    /// In one piece.
+    Whole,
+    /// Also as a [`crate::Scan`], which can be measured before it is read.
+    Scan,
+    /// Also as a [`crate::sharding::RangeStream`], whose size is unknown until it ends.
+    Stream,
 }
 
 impl RangeQuery {
@@ -75,13 +87,14 @@ impl RangeQuery {
             count_only: false,
             modified: (0, 0),
             create: (0, 0),
-            in_parts: false,
+            delivery: Delivery::Whole,
         }
     }
 
     /// Returns true if the query returns unfiltered pairs in key order, which is required for
     /// streaming.
-    pub(crate) fn is_plain(&self) -> bool {
+    #[must_use]
+    pub fn is_plain(&self) -> bool {
         let unbounded = (self.modified, self.create) == ((0, 0), (0, 0));
         self.sort.is_none() && unbounded && !self.count_only && !self.range.is_one()
     }
@@ -185,7 +198,8 @@ pub enum Query {
     Range(RangeQuery),
     /// Runs a read-only transaction.
     Txn(Txn),
-    /// Renews a lease, or reads its remaining TTL and its keys. Only the leader can serve this query.
+    /// Renews a lease, or reads its remaining TTL and its keys. Only the leader can serve this
+    /// query.
     Lease(LeaseQuery),
     /// Reads the remaining TTL of a lease without its keys. Only the leader can serve this query.
     LeaseTtl(i64),

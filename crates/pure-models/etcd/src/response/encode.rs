@@ -31,6 +31,9 @@ use base::limits::TXN_DEPTH_MAX;
 use base::{Revision, record, variants};
 use bytes::Bytes;
 
+/// The tag of a range result.
+pub(super) const RANGE: u8 = 1;
+
 impl Codec for Response {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_varint(self.revision.0);
@@ -72,7 +75,7 @@ impl Codec for Change {
 
 fn write_result(out: &mut Vec<u8>, result: &OpResult) {
     match result {
-        OpResult::Range(range) => write_tagged(out, 1, range),
+        OpResult::Range(range) => write_tagged(out, RANGE, range),
         OpResult::Put { previous } => write_tagged(out, 2, previous),
         OpResult::DeleteRange { deleted, previous } => {
             write_tagged(out, 3, deleted);
@@ -91,13 +94,12 @@ fn write_result(out: &mut Vec<u8>, result: &OpResult) {
         OpResult::LeaseExpire { ended } => write_tagged(out, 8, ended),
         OpResult::Alarm(alarms) => write_tagged(out, 9, alarms),
         OpResult::LeaseRenew => out.put_u8(10),
-        // Requests from other nodes are never streamed, so this case does not occur in the peer
-        // protocol.
+        // A node sends a scan with a `ScanEncoder`, which produces the same bytes in parts.
         OpResult::Scan(scan) => {
             let kvs = scan.clone().next_part(u64::MAX);
             base::invariant!(I197, kvs.is_ok(), "a scan's values must be in memory to be encoded");
             let kvs = kvs.unwrap_or_default();
-            write_tagged(out, 1, &RangeResult { kvs, more: scan.more(), count: scan.count() });
+            write_tagged(out, RANGE, &RangeResult { kvs, more: scan.more(), count: scan.count() });
         }
         OpResult::Lease { status, keys } => {
             write_tagged(out, 11, status);
@@ -120,7 +122,7 @@ fn read_result(reader: &mut Reader, depth: usize) -> Read<OpResult> {
         return invalid("result depth", TXN_DEPTH_MAX as u64 + 2);
     };
     Ok(match reader.u8()? {
-        1 => OpResult::Range(RangeResult::take(reader)?),
+        RANGE => OpResult::Range(RangeResult::take(reader)?),
         2 => OpResult::Put { previous: Codec::take(reader)? },
         3 => OpResult::DeleteRange { deleted: reader.varint()?, previous: Vec::take(reader)? },
         4 => OpResult::Txn(TxnResult {

@@ -1,6 +1,7 @@
 //! Responses to commands and queries, and their encoding. It uses `read`, `store` and `request`.
 
 mod encode;
+pub(crate) mod parts;
 
 use crate::error::KvError;
 use crate::read::range::RangeResult;

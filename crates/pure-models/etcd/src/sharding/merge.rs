@@ -1,7 +1,7 @@
 //! Merges the responses from several shards to a scatter-gather query.
 
 use crate::read::range::RangeResult;
-use crate::request::{LeaseStatus, Query, RangeQuery, Sort, SortTarget};
+use crate::request::{Delivery, LeaseStatus, Query, RangeQuery, Sort, SortTarget};
 use crate::response::{OpResult, REVISION_OF_SEVERAL, Response};
 use crate::store::pair::KeyValue;
 use alloc::vec::Vec;
@@ -39,7 +39,7 @@ impl Merge {
             Query::Lease(lease) if !first => Query::LeaseKeys(lease.id, LeaseStatus::default()),
             Query::Range(mut range) => {
                 // Merging needs the complete result, not a scan.
-                range.in_parts = false;
+                range.delivery = Delivery::Whole;
                 // Sorting by value needs the values, even for a keys-only query.
                 range.keys_only &= !matches!(range.sort, Some((SortTarget::Value, _)));
                 Query::Range(range)

@@ -1,8 +1,10 @@
-//! Support for sharded keyspaces: merging responses, and using leases across shards. It uses
-//! `apply` and the folders below it.
+//! Support for sharded keyspaces: merging responses, streaming ranges, and using leases across
+//! shards. It uses `apply` and the folders below it.
 
 mod merge;
 mod references;
+mod stream;
 
 pub use merge::Merge;
 pub use references::{MissingReferences, ReferenceStep, References, after_verifying};
+pub use stream::{Missing, RangeStream, ShardRange};

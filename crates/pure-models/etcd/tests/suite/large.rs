@@ -3,13 +3,15 @@
 use crate::build::{all, at, delete, query};
 use crate::shortcuts::Shortcuts;
 use crate::shortcuts::encode;
+use base::codec::Codec;
 use base::prng::Prng;
 use base::{Index, KeyspaceId, Revision};
 use bytes::Bytes;
-use etcd::{Command, KeyRange, Machine, OpResult, Put, RangeQuery, RangeResult};
+use etcd::sharding::{Missing, RangeStream, ShardRange};
+use etcd::{Command, KeyRange, Machine, OpResult, Put, RangeQuery, RangeResult, ScanEncoder};
 use model::Envelope;
 use model::contract::DataModel;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 type Plain = BTreeMap<Bytes, Bytes>;
 
@@ -51,7 +53,7 @@ fn is_same(machine: &Machine, query: &RangeQuery, plain: &Plain) {
 /// and of concurrent writes.
 fn is_the_same_in_parts(machine: &Machine, query: &RangeQuery, bytes: u64) {
     let whole = read(machine, query);
-    let in_parts = RangeQuery { in_parts: true, ..query.clone() };
+    let in_parts = RangeQuery { delivery: etcd::Delivery::Scan, ..query.clone() };
     let (parts, more, count) = match machine.range(&in_parts) {
         response if !matches!(response.result, Ok(OpResult::Scan(_))) => {
             assert!(whole.kvs.len() <= 128, "{query:?} is answered at once");
@@ -97,4 +99,65 @@ fn current_and_historical_reads_of_many_keys_match_a_reference_map() {
         is_same(&machine, &at(revision, KeyRange::Span { start, end }), plain);
     }
     assert_eq!(kept.len(), 10);
+}
+
+/// Returns a shard's response as another node sends it: the first part, and the others cut at
+/// random.
+fn sent_in_parts(prng: &mut Prng, response: etcd::Response) -> (Bytes, VecDeque<Bytes>) {
+    let mut whole = Vec::new();
+    response.put(&mut whole);
+    let Ok(OpResult::Scan(scan)) = response.result else { panic!("{response:?}") };
+    let mut bytes = Vec::new();
+    let mut encoder = ScanEncoder::new(scan, &mut bytes);
+    let head = bytes.len();
+    while encoder.put_part(500, &mut bytes).unwrap().is_continue() {}
+    assert!(bytes == whole, "the parts must add up to the usual encoding");
+    let mut bytes = Bytes::from(bytes);
+    let first = bytes.split_to(head);
+    let mut parts = VecDeque::new();
+    while !bytes.is_empty() {
+        parts.push_back(bytes.split_to(bytes.len().min(1 + prng.below(90) as usize)));
+    }
+    (first, parts)
+}
+
+#[test]
+fn a_stream_over_local_and_remote_shards_matches_the_range_of_a_single_shard() {
+    let mut prng = Prng::new(51);
+    let mut machines = [(); 4].map(|()| Machine::new(KeyspaceId(0)));
+    for number in 0..900 {
+        let value = Some(prng.next().to_string().into());
+        let put = Put { key: key(number), value, lease: Some(0), want_previous: false };
+        let body = encode(&Envelope::default(), &Command::Put(put));
+        // The first machine has all keys, and each of the others is a shard.
+        for at in [0, 1 + prng.below(3) as usize] {
+            machines[at].apply(Index(number + 1), 0, &body, &|| true).unwrap().unwrap();
+        }
+    }
+    let pairs =
+        |kvs: Vec<etcd::KeyValue>| kvs.into_iter().map(|it| (it.key, it.value)).collect::<Vec<_>>();
+    for (limit, keys_only) in
+        [(0, false), (0, true), (1, false), (400, false), (899, true), (900, false)]
+    {
+        let query = RangeQuery { limit, keys_only, ..query(all()) };
+        let whole = read(&machines[0], &query);
+        let streamed = RangeQuery { delivery: etcd::Delivery::Stream, ..query.clone() };
+        let (first, mut parts) = sent_in_parts(&mut prng, machines[1].range(&streamed));
+        let shards = vec![
+            ShardRange::Remote { first, rest: () },
+            ShardRange::Local(machines[2].range(&streamed)),
+            ShardRange::Local(machines[3].range(&query)),
+        ];
+        let mut stream = RangeStream::new(&streamed, shards).unwrap();
+        let mut kvs = Vec::new();
+        while stream.totals().is_none() {
+            match stream.next_part(700) {
+                Ok(part) => kvs.extend(part),
+                Err(Missing::Part(())) => stream.on_part(parts.pop_front().unwrap()),
+                Err(other) => panic!("{other:?}"),
+            }
+        }
+        assert_eq!(stream.totals(), Some((whole.more, whole.count)), "{query:?}");
+        assert!(pairs(kvs) == pairs(whole.kvs), "{query:?}");
+    }
 }

@@ -132,7 +132,7 @@ pub(crate) fn range(prng: &mut Prng, keys: u64, known: Revision) -> RangeQuery {
         sort: beside.chance(1, 3).then(|| sort(&mut beside)),
         modified: bounds(&mut beside, known),
         create: bounds(&mut beside, known),
-        in_parts: false,
+        delivery: etcd::Delivery::Whole,
     };
     in_order(query)
 }

@@ -35,8 +35,8 @@ use model::value::ValueNeeds;
 use model::{Unavailable, UnknownOutcome};
 use node::event::KeyspaceStatus;
 use node::event::{
-    Body, Consistency, Event, NO_TERM, Request, RequestError, Response, Served, ServiceResponse,
-    StateQuery, WatchOpen,
+    Body, Consistency, Event, NO_TERM, RemoteParts, Request, RequestError, Response, Served,
+    ServiceResponse, StateQuery, WatchOpen,
 };
 use std::fmt;
 use std::sync::Arc;
@@ -272,6 +272,18 @@ impl Dispatcher {
         self.inbox.push(InboxItem::Values { id, needs: Box::new(needs), responder });
         match self.response_to(id, responded).await.response {
             Response::Values(loaded) => Ok(loaded),
+            Response::Error(why) => Err(why),
+            _ => Err(UnknownOutcome::Stopped.into()),
+        }
+    }
+
+    /// Fetches the next part of a streamed response from another node.
+    pub(crate) async fn next_part(&self, parts: RemoteParts) -> Result<Bytes, RequestError> {
+        let id = RequestId(self.number());
+        let (sender, responded) = oneshot::channel();
+        self.inbox.push(InboxItem::Part { id, parts, responder: Responder::Caller(sender) });
+        match self.response_to(id, responded).await.response {
+            Response::Part(part) => Ok(part),
             Response::Error(why) => Err(why),
             _ => Err(UnknownOutcome::Stopped.into()),
         }

@@ -3,10 +3,12 @@
 use super::pieces::{Pieces, put_prefix};
 use crate::frontend::grpc::frame::{HEAD_BYTES, head, outgoing};
 use api::etcd::error::Status;
-use api::etcd::header::signed;
+use api::etcd::header::{Header, pair, signed};
 use bytes::Bytes;
+use etcd::sharding::{Missing, RangeStream};
 use etcd::{Fields, Scan};
 use model::value::ValueNeeds;
+use node::event::RemoteParts;
 use prost::Message;
 use prost::encoding::{encoded_len_varint, int64};
 use proto::etcdserverpb::{RangeResponse, RangeStreamResponse};
@@ -18,8 +20,9 @@ pub(super) const PART_BYTES: usize = 256 << 10;
 /// Maximum number of pairs measured in one step, before yielding the thread to other responses.
 const MEASURED_PAIRS_MAX: u64 = 4096;
 
-/// An incremental encoder. Each call performs one step of encoding a response.
-pub(super) type Encoder = Box<dyn FnMut() -> Result<Step, Status> + Send>;
+/// An incremental encoder. Each call performs one step of encoding a response. The argument is
+/// the part that the previous step requested with [`Step::Fetch`], if any.
+pub(super) type Encoder = Box<dyn FnMut(Option<Bytes>) -> Result<Step, Status> + Send>;
 
 /// The result of one encoding step.
 pub(super) enum Step {
@@ -29,6 +32,8 @@ pub(super) enum Step {
     },
     /// These values must be loaded from disk and held in memory during the next step.
     Needs(ValueNeeds),
+    /// The next part of this response must be fetched from another node.
+    Fetch(RemoteParts),
     /// The length of the message is not known yet.
     Measuring,
 }
@@ -36,7 +41,7 @@ pub(super) enum Step {
 /// Returns an encoder for a single message of `bytes` bytes.
 pub(super) fn of_pieces(bytes: usize, mut pieces: Pieces) -> Encoder {
     let mut length = Some(bytes);
-    Box::new(move || {
+    Box::new(move |_| {
         let mut buffer = begin_part(length.take(), PART_BYTES + PART_BYTES / 8)?;
         while buffer.len() < PART_BYTES
             && let Some(piece) = pieces.next()
@@ -56,7 +61,7 @@ pub(super) fn of_scan(mut scan: Scan, mut rest: RangeResponse) -> Encoder {
     let mut length = rest.encoded_len();
     let mut unmeasured = Some(scan.clone());
     let mut first = Some(RangeResponse { header: rest.header.take(), ..Default::default() });
-    Box::new(move || {
+    Box::new(move |_| {
         if let Some(unmeasured) = &mut unmeasured {
             let add =
                 |kv: &Fields<'_>, value_bytes| length += field_bytes(pair_bytes(kv, value_bytes));
@@ -82,7 +87,7 @@ pub(super) fn of_scan(mut scan: Scan, mut rest: RangeResponse) -> Encoder {
 /// Like [`of_scan`], but encodes a sequence of `RangeStream` messages. Only the last message has
 /// the fields of `rest`.
 pub(super) fn of_streamed_scan(mut scan: Scan, mut rest: RangeResponse) -> Encoder {
-    Box::new(move || {
+    Box::new(move |_| {
         scan_step(&mut scan, |kvs, is_last| {
             let last = if is_last { take(&mut rest) } else { RangeResponse::default() };
             let bytes = list_bytes(kvs) + last.encoded_len();
@@ -98,7 +103,7 @@ pub(super) fn of_streamed_scan(mut scan: Scan, mut rest: RangeResponse) -> Encod
 /// Like [`of_streamed_scan`], for a range that has already been read in full.
 pub(super) fn of_streamed_range(mut rest: RangeResponse) -> Encoder {
     let mut pairs = take(&mut rest.kvs).into_iter();
-    Box::new(move || {
+    Box::new(move |_| {
         let mut kvs = Vec::new();
         let mut bytes = 0;
         while bytes < PART_BYTES
@@ -111,6 +116,27 @@ pub(super) fn of_streamed_range(mut rest: RangeResponse) -> Encoder {
         let last = if is_last { take(&mut rest) } else { RangeResponse::default() };
         let part = RangeStreamResponse { range_response: Some(RangeResponse { kvs, ..last }) };
         Ok(Step::Part { data: outgoing(&part)?, is_last })
+    })
+}
+
+/// Like [`of_streamed_scan`], for a range that comes from other nodes or from several shards.
+pub(super) fn of_stream(mut stream: RangeStream<RemoteParts>, header: Header) -> Encoder {
+    Box::new(move |fetched| {
+        fetched.into_iter().for_each(|part| stream.on_part(part));
+        let kvs = match stream.next_part(PART_BYTES as u64) {
+            Ok(kvs) => kvs.into_iter().map(pair).collect(),
+            Err(Missing::Values(needs)) => return Ok(Step::Needs(needs)),
+            Err(Missing::Part(parts)) => return Ok(Step::Fetch(parts)),
+            Err(Missing::Undecodable) => return Err(Status::WRONG_RESPONSE),
+        };
+        let mut range = RangeResponse { kvs, ..Default::default() };
+        if let Some((more, count)) = stream.totals() {
+            let header = Some(header.at(stream.revision()).wire());
+            range = RangeResponse { header, more, count: signed(count), ..range };
+        }
+        let is_last = range.header.is_some();
+        let data = outgoing(&RangeStreamResponse { range_response: Some(range) })?;
+        Ok(Step::Part { data, is_last })
     })
 }
 

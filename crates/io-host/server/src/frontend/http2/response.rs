@@ -21,11 +21,12 @@ use api::etcd::error::{Code, Status};
 use api::etcd::header::{Header, signed};
 use api::etcd::kv::response;
 use bytes::Bytes;
+use etcd::sharding::RangeStream;
 use etcd::{OpResult, Scan};
 use h2::SendStream;
 use ingress::budget::guarded;
 use model::UnknownOutcome;
-use node::event::{RequestError, Response, ServiceResponse};
+use node::event::{RemoteParts, RequestError, Response, ServiceResponse};
 use prost::Message;
 use proto::etcdserverpb as wire;
 use proto::etcdserverpb::response_op::Response as Operation;
@@ -53,6 +54,8 @@ pub(super) enum UnaryResponse {
     /// A `RangeStream` response: the pairs that are still to be read, if any, and the remaining
     /// fields.
     Parts(Option<Box<Scan>>, wire::RangeResponse),
+    /// A `RangeStream` response that comes from other nodes or from several shards.
+    Stream(Box<RangeStream<RemoteParts>>, Header),
 }
 
 impl UnaryResponse {
@@ -60,6 +63,10 @@ impl UnaryResponse {
     pub(super) fn new(method: Method, response: Response, header: Header) -> Result<Self, Status> {
         let response = match response {
             Response::Service(ServiceResponse::Etcd(response)) => response,
+            Response::Streamed(streamed) => {
+                let stream = streamed.into_range().ok_or(Status::WRONG_RESPONSE)?;
+                return Ok(Self::Stream(Box::new(stream), header));
+            }
             Response::Error(why) => return Err(why.into()),
             _ => return Err(Status::WRONG_RESPONSE),
         };
@@ -86,7 +93,9 @@ impl UnaryResponse {
     /// Counts the response's operations in the metrics.
     pub(super) fn count(&self, metrics: &LiveMetrics) {
         match self {
-            Self::Range(_) | Self::Scan(..) | Self::Parts(..) => drop(metrics.ranges.inc()),
+            Self::Range(_) | Self::Scan(..) | Self::Parts(..) | Self::Stream(..) => {
+                metrics.ranges.inc();
+            }
             Self::Put(_) => drop(metrics.puts.inc()),
             Self::DeleteRange(_) => drop(metrics.deletes.inc()),
             Self::Txn(txn) => count_txn(txn, metrics),
@@ -100,7 +109,7 @@ impl UnaryResponse {
             Self::Put(message) => message.encoded_len(),
             Self::DeleteRange(message) => message.encoded_len(),
             Self::Txn(message) => message.encoded_len(),
-            Self::Scan(..) | Self::Parts(..) => PART_BYTES,
+            Self::Scan(..) | Self::Parts(..) | Self::Stream(..) => PART_BYTES,
         }
     }
 
@@ -111,7 +120,7 @@ impl UnaryResponse {
             Self::Range(message) | Self::Parts(_, message) => size_of_val(&*message.kvs),
             Self::DeleteRange(message) => size_of_val(&*message.prev_kvs),
             Self::Txn(message) => unencoded_bytes(message),
-            Self::Put(_) | Self::Scan(..) => 0,
+            Self::Put(_) | Self::Scan(..) | Self::Stream(..) => 0,
         }
     }
 
@@ -122,7 +131,7 @@ impl UnaryResponse {
             Self::Put(message) => outgoing(message),
             Self::DeleteRange(message) => outgoing(message),
             Self::Txn(message) => outgoing(message),
-            Self::Scan(..) | Self::Parts(..) => Err(Status::WRONG_RESPONSE),
+            Self::Scan(..) | Self::Parts(..) | Self::Stream(..) => Err(Status::WRONG_RESPONSE),
         }
     }
 
@@ -137,6 +146,7 @@ impl UnaryResponse {
             Self::Scan(scan, rest) => encoder::of_scan(*scan, rest),
             Self::Parts(Some(scan), rest) => encoder::of_streamed_scan(*scan, rest),
             Self::Parts(None, range) => encoder::of_streamed_range(range),
+            Self::Stream(stream, header) => encoder::of_stream(*stream, header),
         }
     }
 }
@@ -274,7 +284,10 @@ impl Delivery {
         // If the reservation only covers part of the response, send it in parts instead of copying
         // all of it.
         if bytes + unencoded > reserved.amount()
-            || matches!(response, UnaryResponse::Scan(..) | UnaryResponse::Parts(..))
+            || matches!(
+                response,
+                UnaryResponse::Scan(..) | UnaryResponse::Parts(..) | UnaryResponse::Stream(..)
+            )
         {
             return self.send_parts(response.into_encoder(bytes), reserved.into()).await;
         }
@@ -330,10 +343,12 @@ impl Delivery {
     ) -> Result<(), Status> {
         let mut unfinished = Some(encoder);
         let mut values = None;
+        let mut fetched = None;
         while let Some(mut encoder) = unfinished {
             let held = values.take();
+            let part = fetched.take();
             let work = move || {
-                let step = encoder();
+                let step = encoder(part);
                 drop(held);
                 let is_over = matches!(step, Err(_) | Ok(Step::Part { is_last: true, .. }));
                 (step, (!is_over).then_some(encoder))
@@ -344,6 +359,10 @@ impl Delivery {
                 Step::Needs(needs) => {
                     let loaded = self.dispatcher.load_values(needs).await;
                     loaded.map(|it| values = Some(it)).map_err(Status::from)
+                }
+                Step::Fetch(parts) => {
+                    let part = self.dispatcher.next_part(parts).await;
+                    part.map(|it| fetched = Some(it)).map_err(Status::from)
                 }
                 Step::Measuring => Ok(()),
             };

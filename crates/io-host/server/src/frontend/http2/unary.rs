@@ -17,7 +17,7 @@ use crate::transport::traffic::Traffic;
 use api::etcd::error::{Code, Status};
 use api::etcd::kv::{self as etcd_api, RequestLimits};
 use bytes::Bytes;
-use etcd::Query;
+use etcd::{Delivery, Query};
 use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
 use ingress::budget::guarded;
@@ -76,9 +76,9 @@ impl Method {
 }
 
 /// Allows a large range to be read and sent in parts.
-fn in_parts(mut request: etcd_api::KvRequest) -> etcd_api::KvRequest {
+fn in_parts(mut request: etcd_api::KvRequest, delivery: Delivery) -> etcd_api::KvRequest {
     if let etcd_api::KvRequest::Read { query: Query::Range(query), .. } = &mut request {
-        query.in_parts = true;
+        query.delivery = delivery;
     }
     request
 }
@@ -114,7 +114,12 @@ impl UnaryCall {
     ) -> Result<Authenticated<Request>, Status> {
         let Self { method, call, charge, consistency, .. } = self;
         let mut query = match method {
-            Method::Range | Method::RangeStream => etcd_api::range(decoded(message)?).map(in_parts),
+            Method::Range => {
+                etcd_api::range(decoded(message)?).map(|it| in_parts(it, Delivery::Scan))
+            }
+            Method::RangeStream => {
+                etcd_api::range(decoded(message)?).map(|it| in_parts(it, Delivery::Stream))
+            }
             Method::Put => etcd_api::put(decoded(message)?, limits),
             Method::DeleteRange => etcd_api::delete_range(decoded(message)?, limits),
             Method::Txn => {

@@ -291,6 +291,11 @@ impl PartId {
     /// A placeholder that checks on a call without requesting data. The peer responds with an error
     /// unless it is still executing the call or sending its response in parts.
     pub(crate) const PROBE: Self = Self { response: 0, number: 0 };
+
+    /// Returns the part that follows this one.
+    pub(crate) const fn next(self) -> Self {
+        Self { number: self.number.wrapping_add(1), ..self }
+    }
 }
 
 /// The log position that a follower has acknowledged to its leader.

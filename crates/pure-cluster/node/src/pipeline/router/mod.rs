@@ -16,7 +16,8 @@
 //! The local metadata may be stale, so the router reports that a keyspace does not exist only after
 //! confirming it with a linearizable read.
 
-mod parts;
+mod gathered;
+pub(crate) mod parts;
 pub(crate) mod paused;
 pub(crate) mod quiescent;
 pub(crate) mod references;
@@ -32,7 +33,8 @@ use crate::pipeline::subrequests::{Continuation, ReferringWrite, Subrequests};
 use crate::replica::Replica;
 use crate::replica::read::pending::ReadOrigin;
 use crate::request::deferred::Requester;
-use crate::request::forwarding::is_about_replica;
+use crate::request::forwarding::{PART_BYTES_MAX, is_about_replica};
+use crate::request::transit::Reservation;
 use crate::request::{Body, Request, StateQuery, cost};
 use crate::state::budget::WorkKind;
 use alloc::boxed::Box;
@@ -40,12 +42,13 @@ use alloc::collections::BTreeMap;
 use alloc::collections::btree_map::Entry;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use any_model::sharding::Merge;
 use base::consistency::{Freshness, Positions};
 use base::limits::LOADED_VALUES_BYTES_MAX;
 use base::{GroupId, KeyspaceId, NodeId, RequestId, Time};
+use gathered::Gathered;
 use model::contract::{Command as _, Filter as _, Operation, Query as _};
 use model::{BadRequest, KeyRange, Route, Unavailable};
+use parts::CallKind;
 use paused::PausedRequests;
 use quiescent::{QuiescentRead, QuiescentReads, ReadWaiter};
 use references::ReferenceResolver;
@@ -87,7 +90,11 @@ struct PendingMerge {
     /// The request that is sent to every shard except the first.
     part: Box<Request>,
     served: Option<Served>,
-    merge: Merge,
+    merge: Gathered,
+    /// The size of the responses from other nodes. Local ones share their memory with the state.
+    remote_bytes: usize,
+    /// The memory for `remote_bytes`, once they exceed the size of one message.
+    reserved: Reservation,
 }
 
 impl Router {
@@ -195,7 +202,7 @@ impl Router {
         let Body::Read(StateQuery::Service(query)) = &request.body else {
             return Err(BadRequest::NoSuchKeyspace.into());
         };
-        let merge = Merge::new(query.clone()).ok_or(BadRequest::NoSuchKeyspace)?;
+        let merge = Gathered::new(query.clone()).ok_or(BadRequest::NoSuchKeyspace)?;
         let bytes = MERGE_COST + groups.len() * SHARD_COST;
         host.requests.admit(now, id, request, GroupId::METADATA, bytes)?;
         self.last_merge += 1;
@@ -205,8 +212,17 @@ impl Router {
             |first| Request { body: Body::Read(merge.part(first).into()), ..request.clone() };
         let first = part(true);
         let mut part = Box::new(part(false));
-        self.merges
-            .insert(number, PendingMerge { id, left, part: part.clone(), served: None, merge });
+        let reserved = self.remote.memory.nothing();
+        let pending = PendingMerge {
+            id,
+            left,
+            part: part.clone(),
+            served: None,
+            merge,
+            remote_bytes: 0,
+            reserved,
+        };
+        self.merges.insert(number, pending);
         let mut groups = groups.into_iter();
         if let Some(group) = groups.next() {
             subrequests.submit_to(group, first, Continuation::Part(number));
@@ -379,12 +395,18 @@ impl Router {
         if blocks_itself || entry.get().merge.bytes() > LOADED_VALUES_BYTES_MAX {
             return host.requests.fail(entry.remove().id, BadRequest::TooLarge);
         }
-        let Response::Service(part) = part else {
-            return host.requests.complete(entry.remove().id, served, part);
-        };
         let pending = entry.get_mut();
+        if served.as_ref().is_some_and(|it| !host.can_serve(it.group)) {
+            pending.remote_bytes += part.service_bytes();
+        }
+        if pending.remote_bytes > PART_BYTES_MAX {
+            let budget = self.remote.budget(host, CallKind::Read);
+            if let Err(shortage) = budget.resize(&mut pending.reserved, pending.remote_bytes) {
+                return host.requests.fail(entry.remove().id, shortage);
+            }
+        }
         if let Some(error) = pending.merge.add(part) {
-            return host.requests.complete(entry.remove().id, served, Response::Service(error));
+            return host.requests.complete(entry.remove().id, served, error);
         }
         match (&mut pending.served, served) {
             (Some(all), Some(served)) => all.add(&served),
@@ -400,7 +422,7 @@ impl Router {
         if served.as_ref().is_some_and(|it| part.consistency.best(it.freshness).is_none()) {
             return host.requests.fail(id, Unavailable::ConsistencyNotMet);
         }
-        host.requests.complete(id, served, Response::Service(merge.finish()));
+        host.requests.complete(id, served, merge.finish());
     }
 }
 

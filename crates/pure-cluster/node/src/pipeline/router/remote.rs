@@ -13,35 +13,47 @@
 //! A node that cannot serve a call never forwards it again. It declines the call, and the sender
 //! picks another node. Stale shard placements therefore cannot cause forwarding loops.
 
-use super::parts::{PART_BYTES_MAX, PARTED_BYTES_MAX, Parts, Received};
+use super::parts::incoming::{Incoming, Received};
+use super::parts::outgoing::{Outgoing, Payload, Source};
+use super::parts::streams::Streams;
+use super::parts::{self, CallKind, request_part};
 use crate::disk::values::LoadFailure;
 use crate::event::{Body, RequestError, Response, Served};
 use crate::host::ReplicaHost;
 use crate::host::leaders::RemoteLead;
 use crate::host::network::Network;
-use crate::host::storage::Storage;
 use crate::peer::duplicates::ReceivedCalls;
 use crate::peer::wire::{CallId, PartId, PeerCall, PeerMessage};
 use crate::pipeline::subrequests::{Continuation, Subrequests};
 use crate::replica::Replica;
-use crate::request::Request;
 use crate::request::admission::Requests;
-use crate::request::forwarding::needs_leader;
 use crate::request::forwarding::{
-    decode_request, decode_response, encode_request, encode_response, is_idempotent,
+    PART_BYTES_MAX, decode_first_part, decode_request, decode_response, encode_request,
+    encode_response, encode_scan, encode_within, is_idempotent, needs_leader,
 };
+use crate::request::stream::Streamed;
+use crate::request::transit::{Shortage, TransitBudget, TransitMemory};
+use crate::request::{Request, StateQuery};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use any_model::Query;
+use any_model::stream::ShardResponse;
 use base::limits::FORWARDED_BYTES_MAX;
 use base::{GroupId, Index, NodeId, RequestId, Time};
 use bytes::Bytes;
-use model::Consistency;
+use core::task::Poll;
 use model::{BadRequest, Unavailable, UnknownOutcome};
+use model::{Consistency, Version};
 
 /// The maximum lifetime of a poll, in request timeouts. On a slow link the response can take longer
 /// than one timeout, and a new poll would only queue the same changes behind it.
 const POLL_TIMEOUTS_MAX: u32 = 16;
+
+/// The group for a message about a call, whose receiver looks it up by ID alone.
+const ANY_GROUP: GroupId = GroupId::METADATA;
+
+const UNDECODABLE: &str = "failed to decode the response to a forwarded request";
 
 /// A request forwarded by another node.
 pub(crate) struct IncomingCall {
@@ -60,11 +72,14 @@ pub(crate) struct RemoteCalls {
     last: CallId,
     /// Calls to other nodes. Each is an admitted request.
     sent: BTreeMap<CallId, RemoteCall>,
-    /// Calls from other nodes that are currently executing, and whether each is a write.
-    executing: BTreeMap<PeerCall, bool>,
+    /// Calls from other nodes that are currently executing.
+    executing: BTreeMap<PeerCall, CallKind>,
     /// Non-idempotent calls from other nodes that have already been executed or rejected (I149).
     taken: ReceivedCalls,
-    parts: Parts,
+    outgoing: Outgoing,
+    incoming: Incoming,
+    pub(crate) streams: Streams,
+    pub(super) memory: TransitMemory,
 }
 
 /// A request that is being forwarded to another node.
@@ -76,8 +91,10 @@ struct RemoteCall {
     deadline: Time,
     /// Whether the call can safely be executed by more than one node.
     idempotent: bool,
-    is_write: bool,
+    kind: CallKind,
     is_poll: bool,
+    /// The query, if the client reads its response while it is still arriving.
+    streamed: Option<Box<Query>>,
     /// The node that must serve the call, if it is pinned to one.
     only_node: Option<NodeId>,
     needs_leader: bool,
@@ -126,7 +143,7 @@ impl RemoteCall {
         better.for_each(|node| host.monitor(now, *node));
         let Some((to, process)) = chosen else { return };
         host.monitor(now, to);
-        self.is_uncertain |= self.is_write && self.to.is_some();
+        self.is_uncertain |= self.kind == CallKind::Write && self.to.is_some();
         self.earlier.extend(self.to.replace(to));
         self.process = process;
         self.sent_at = now;
@@ -185,12 +202,12 @@ impl RemoteCalls {
 
     /// Returns the accounted size in bytes of the multi-part responses in transit.
     pub(crate) fn part_bytes(&self) -> usize {
-        self.parts.bytes()
+        self.memory.used()
     }
 
-    /// Returns the size of the largest read response that can currently be sent.
-    pub(crate) fn space_for_read(&self) -> usize {
-        self.parts.capacity(false)
+    /// Returns the memory that a response to this kind of call can currently use.
+    pub(crate) fn budget(&self, host: &ReplicaHost, kind: CallKind) -> TransitBudget {
+        TransitBudget { memory: self.memory.clone(), bytes_max: parts::bytes_max(host, kind) }
     }
 
     /// Admits a request and forwards it to a node that holds `group`.
@@ -206,8 +223,9 @@ impl RemoteCalls {
         let local = host.groups.get(group).filter(|it| it.reads.serves_weak_reads());
         let shown = host.groups.shown(group).max(local.map(|it| it.machine().applied()));
         let downgraded = request.downgrade(host.version);
-        let body = encode_request(downgraded.as_ref().unwrap_or(request), now, shown.unwrap_or_default())
-            .ok_or(Unavailable::Elsewhere)?;
+        let body =
+            encode_request(downgraded.as_ref().unwrap_or(request), now, shown.unwrap_or_default())
+                .ok_or(Unavailable::Elsewhere)?;
         if body.len() > FORWARDED_BYTES_MAX {
             return Err(BadRequest::TooLarge.into());
         }
@@ -220,8 +238,16 @@ impl RemoteCalls {
             body,
             deadline: request.deadline,
             idempotent,
-            is_write: matches!(request.body, Body::Write(_)),
+            kind: kind_of(request),
             is_poll,
+            streamed: match &request.body {
+                Body::Read(StateQuery::Service(it))
+                    if it.is_streamed() && all_members_stream(host) =>
+                {
+                    Some(it.clone().into())
+                }
+                _ => None,
+            },
             only_node: request.only_node(),
             needs_leader: needs_leader(request),
             sent_at: now,
@@ -242,12 +268,13 @@ impl RemoteCalls {
     /// Retransmits the outstanding calls to a peer with their original IDs, after a connection has
     /// been replaced.
     pub(crate) fn resend(&mut self, net: &mut Network, peer: NodeId) {
+        self.streams.resend(net, peer);
         for (call_id, call) in self.sent.iter_mut().filter(|(_, call)| call.to == Some(peer)) {
             // The peer executes an idempotent write again, even if its rejection of the first copy
             // is still in flight.
-            call.is_uncertain |= call.is_write && call.idempotent;
+            call.is_uncertain |= call.kind == CallKind::Write && call.idempotent;
             let peer_call = PeerCall { peer, id: *call_id };
-            match self.parts.wanted(peer_call) {
+            match self.incoming.wanted(peer_call) {
                 Some(part) => request_part(net, peer_call, call.group, part),
                 None => call.send(net, peer, *call_id),
             }
@@ -264,9 +291,12 @@ impl RemoteCalls {
         subrequests: &mut Subrequests,
         now: Time,
     ) {
-        self.parts.expire(now, |call_id| self.sent.contains_key(&call_id));
+        self.outgoing.expire(now);
+        self.incoming.expire(|call_id| self.sent.contains_key(&call_id));
+        self.streams.tick(host, now);
         self.sent.retain(|call_id, call| {
-            if host.groups.is_gone(call.group) && (call.to.is_none() || !call.is_write) {
+            if host.groups.is_gone(call.group) && (call.to.is_none() || call.kind == CallKind::Read)
+            {
                 // The keyspace may have been rebuilt. If it was deleted instead, the next attempt
                 // will report that.
                 call.complete(host, None, Response::Error(Unavailable::Rebuilding.into()));
@@ -278,9 +308,12 @@ impl RemoteCalls {
                 && host.can_serve(call.group)
             {
                 // The shard has moved to this node in the meantime.
-                if let Ok(request) = decode_request(&call.body, now)
+                if let Ok(mut request) = decode_request(&call.body, now)
                     && host.requests.finish(call.id)
                 {
+                    if let Some(query) = call.streamed.take() {
+                        request.body = Body::Read(StateQuery::Service(*query));
+                    }
                     let request = Box::new(Request { deadline: call.deadline, ..request });
                     subrequests.resume(call.id, request.of_shard(call.group), None);
                 }
@@ -310,11 +343,15 @@ impl RemoteCalls {
         call_id: CallId,
         body: Bytes,
     ) -> Result<(), &'static str> {
-        if !self.sent.get(&call_id).is_some_and(|call| call.was_sent_to(from)) {
+        let peer_call = PeerCall { peer: from, id: call_id };
+        let is_stream = self.streams.has(peer_call);
+        if !is_stream && !self.sent.get(&call_id).is_some_and(|call| call.was_sent_to(from)) {
             return Ok(());
         }
-        let (served, response) = decode_response(body)
-            .map_err(|_| "failed to decode the response to a forwarded request")?;
+        let (served, response) = decode_response(body).map_err(|_| UNDECODABLE)?;
+        if is_stream && let Response::Error(why) = response {
+            self.streams.on_error(&mut host.requests, peer_call, why);
+        }
         let Some(mut call) = self.sent.remove(&call_id) else { return Ok(()) };
         if response == Response::Error(RequestError::Unavailable(Unavailable::Elsewhere)) {
             // The node declined the call. It has not executed the write, and never will under this
@@ -341,17 +378,53 @@ impl RemoteCalls {
         body: &Bytes,
     ) -> Result<(), &'static str> {
         let PeerCall { peer: from, id: call_id } = peer_call;
+        if self.streams.has(peer_call) {
+            let budget = self.budget(host, CallKind::Read);
+            self.streams.on_part(host, &budget, peer_call, part, is_last, body);
+            return Ok(());
+        }
         let Some(call) = self.sent.get(&call_id).filter(|it| it.was_sent_to(from)) else {
             return Ok(());
         };
-        match self.parts.receive(peer_call, part, is_last, body) {
+        if part.number == 0 && is_last {
+            return self.on_response(host, now, from, call_id, body.clone());
+        }
+        if part.number == 0 && call.streamed.is_some() {
+            return self.open_stream(host, now, peer_call, part, body);
+        }
+        let budget = self.budget(host, call.kind);
+        match self.incoming.receive(&budget, peer_call, part, is_last, body) {
             Received::Ignored => {}
             Received::More(part) => request_part(&mut host.net, peer_call, call.group, part),
             Received::Whole(body) => return self.on_response(host, now, from, call_id, body),
-            Received::Dropped { is_alone } => {
-                host.requests.fail(call.id, no_space(call.is_write, is_alone));
+            Received::Dropped(shortage) => {
+                host.requests.fail(call.id, call.kind.error(shortage));
                 self.sent.remove(&call_id);
             }
+        }
+        Ok(())
+    }
+
+    /// Completes a call with the first part of its response. The client fetches the other parts.
+    fn open_stream(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        peer_call: PeerCall,
+        part: PartId,
+        body: &Bytes,
+    ) -> Result<(), &'static str> {
+        let (served, first) = decode_first_part(body).map_err(|_| UNDECODABLE)?;
+        let Some(mut call) = self.sent.remove(&peer_call.id) else { return Ok(()) };
+        let Some(query) = call.streamed.take() else { return Ok(()) };
+        match self.budget(host, call.kind).reserve(body.len()) {
+            Ok(reserved) => {
+                let rest = self.streams.open(now, peer_call, call.group, part, reserved);
+                let shards = Vec::from([ShardResponse::Remote { first, rest }]);
+                let response = Response::Streamed(Box::new(Streamed { query: *query, shards }));
+                call.complete(host, Some(served), response);
+            }
+            Err(shortage) => host.requests.fail(call.id, shortage),
         }
         Ok(())
     }
@@ -359,40 +432,45 @@ impl RemoteCalls {
     /// Sends the next part of a response to another node.
     pub(crate) fn on_part_request(
         &mut self,
-        net: &mut Network,
-        disk: &mut Storage,
+        host: &mut ReplicaHost,
+        now: Time,
         call: PeerCall,
         group: GroupId,
         part: PartId,
     ) {
-        let is_under_way = self.executing.contains_key(&call) || self.parts.is_sending(call);
-        if part == PartId::PROBE && is_under_way
-            || self.parts.must_wait(call, part, &mut disk.values)
-        {
+        let is_sending = self.outgoing.keep_until(call, now + host.requests.timeout());
+        if part == PartId::PROBE && (is_sending || self.executing.contains_key(&call)) {
             return;
         }
-        let message = self.parts.part(call, part);
+        let budget = self.budget(host, CallKind::Read);
+        let message = match self.outgoing.prepare(&budget, call, part, &mut host.disk.values) {
+            Poll::Pending => return,
+            Poll::Ready(Ok(())) => self.outgoing.part(call, part),
+            Poll::Ready(Err(shortage)) => return self.abandon(host, call, shortage.into()),
+        };
         let lost = || error_message(call.id, UnknownOutcome::OutcomeLost.into());
-        net.send_about(group, call.peer, message.unwrap_or_else(lost));
+        host.net.send_about(group, call.peer, message.unwrap_or_else(lost));
     }
 
     /// Sends a part that was waiting for large values, or an error if they could not be loaded.
     pub(crate) fn resume_part(
         &mut self,
-        net: &mut Network,
-        disk: &mut Storage,
+        host: &mut ReplicaHost,
+        now: Time,
         call: PeerCall,
         part: PartId,
         outcome: Result<(), LoadFailure>,
     ) {
-        // Any group will do, because the receiver looks up the call by ID alone.
-        let group = GroupId::METADATA;
-        let Err(failure) = outcome else {
-            return self.on_part_request(net, disk, call, group, part);
-        };
-        self.parts.abandon(call);
-        let message = error_message(call.id, failure.into());
-        net.send_about(group, call.peer, message);
+        match outcome {
+            Ok(()) => self.on_part_request(host, now, call, ANY_GROUP, part),
+            Err(failure) => self.abandon(host, call, failure.into()),
+        }
+    }
+
+    /// Ends a response that is being sent in parts with an error.
+    fn abandon(&mut self, host: &mut ReplicaHost, call: PeerCall, why: RequestError) {
+        self.outgoing.abandon(call);
+        host.net.send_about(ANY_GROUP, call.peer, error_message(call.id, why));
     }
 
     /// Handles a link to a peer going down. Idempotent calls are sent to another node, and all
@@ -459,8 +537,19 @@ impl RemoteCalls {
         let IncomingCall { call, group, process, body } = incoming;
         let mut request =
             decode_request(&body, now).map_err(|_| "failed to decode a forwarded request")?;
-        let is_write = matches!(request.body, Body::Write(_));
-        if self.executing.insert(call, is_write).is_some() {
+        // The sender may already be streaming this response, which a new execution would replace.
+        if self.outgoing.is_at_first_part(call)
+            && let Some(first) = self.outgoing.current_part(call)
+        {
+            host.net.send_about(group, call.peer, first);
+            return Ok(());
+        }
+        if let Body::Read(StateQuery::Service(query)) = &mut request.body
+            && all_members_stream(host)
+        {
+            query.allow_scan();
+        }
+        if self.executing.insert(call, kind_of(&request)).is_some() {
             base::sometimes!(RemoteRequestTwice);
             return Ok(());
         }
@@ -502,33 +591,55 @@ impl RemoteCalls {
         served: Option<&Served>,
         response: Response,
     ) {
-        let is_write = self.executing.remove(&call) == Some(true);
-        let bytes = response.service_bytes();
-        if bytes > PART_BYTES_MAX && bytes > self.parts.capacity(is_write) {
-            let message = error_message(call.id, no_space(is_write, bytes > PARTED_BYTES_MAX));
-            return host.net.send_about(group, call.peer, message);
-        }
+        let kind = self.executing.remove(&call).unwrap_or_default();
         if let Response::Error(why) = response {
             return host.net.send_about(group, call.peer, error_message(call.id, why));
         }
-        let body = encode_response(served, &response);
+        let budget = self.budget(host, kind);
         let timeouts = if matches!(response, Response::Changes(_)) { POLL_TIMEOUTS_MAX } else { 1 };
-        let snapshot = if let Response::Snapshot(it) = response { Some(it) } else { None };
-        let message = if body.len() <= PART_BYTES_MAX && snapshot.is_none() {
-            PeerMessage::RemoteResponse { call_id: call.id, body }
-        } else {
-            let why = no_space(is_write, body.len() > PARTED_BYTES_MAX);
-            let deadline = now + host.requests.timeout() * timeouts;
-            let first = self.parts.send(call, host.prng.next(), deadline, body, snapshot);
-            first.unwrap_or_else(|| error_message(call.id, why))
-        };
+        let deadline = now + host.requests.timeout() * timeouts;
+        let message = payload(&budget, served, response).and_then(|payload| match payload {
+            Payload::Encoded(body) if body.len() <= PART_BYTES_MAX => {
+                Ok(PeerMessage::RemoteResponse { call_id: call.id, body })
+            }
+            payload => self.outgoing.send(&budget, call, host.prng.next(), deadline, payload),
+        });
+        let message = message.unwrap_or_else(|why| error_message(call.id, kind.error(why)));
         host.net.send_about(group, call.peer, message);
     }
 }
 
-fn request_part(net: &mut Network, call: PeerCall, group: GroupId, part: PartId) {
-    let message = PeerMessage::ResponsePartRequest { call_id: call.id, part };
-    net.send_about(group, call.peer, message);
+/// Returns true if no member runs release 0.3, which cannot be at either end of a stream. As the
+/// sender, it holds the whole response and drops it after a request timeout. As the receiver, it
+/// ignores its memory limit, and relies on the sender to reject a range that is too large.
+fn all_members_stream(host: &ReplicaHost) -> bool {
+    host.version > Version::V3
+        || host.metadata().is_some_and(|it| it.count_unsupporting(host.own.supported.newest) == 0)
+}
+
+const fn kind_of(request: &Request) -> CallKind {
+    if matches!(request.body, Body::Write(_)) { CallKind::Write } else { CallKind::Read }
+}
+
+/// Encodes a response, or only its start if it is a scan or a snapshot.
+fn payload(
+    budget: &TransitBudget,
+    served: Option<&Served>,
+    response: Response,
+) -> Result<Payload, Shortage> {
+    match (served, response) {
+        (Some(served), Response::Service(scan)) if scan.is_scan() => {
+            let (head, encoder) = encode_scan(served, scan).ok_or(Shortage::TooLarge)?;
+            Ok(Payload::Lazy(head, Source::Scan(encoder)))
+        }
+        (served, response) => {
+            let body = encode_within(budget, served, &response)?;
+            Ok(match response {
+                Response::Snapshot(it) => Payload::Lazy(body.into(), Source::Snapshot(it)),
+                _ => Payload::Encoded(body),
+            })
+        }
+    }
 }
 
 fn error_message(call_id: CallId, why: RequestError) -> PeerMessage {
@@ -536,17 +647,6 @@ fn error_message(call_id: CallId, why: RequestError) -> PeerMessage {
     // recognizes `Elsewhere` for this.
     let why = if why == Unavailable::Moved.into() { Unavailable::Elsewhere.into() } else { why };
     PeerMessage::RemoteResponse { call_id, body: encode_response(None, &Response::Error(why)) }
-}
-
-/// Returns the error for a response that is too large to send, either on its own (`is_alone`) or
-/// together with other responses. A write has already taken effect, so it must not appear to have
-/// been rejected.
-fn no_space(is_write: bool, is_alone: bool) -> RequestError {
-    match (is_write, is_alone) {
-        (true, _) => UnknownOutcome::OutcomeLost.into(),
-        (false, true) => BadRequest::TooLarge.into(),
-        (false, false) => Unavailable::TooManyRequests.into(),
-    }
 }
 
 /// Returns true if this node should accept a call. A replica that has had no leader for a while may

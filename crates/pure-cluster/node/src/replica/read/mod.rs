@@ -529,7 +529,12 @@ fn complete(
     }
 }
 
-fn leader_query(version: Version, call_id: CallId, auth_revision: u64, query: Query) -> PeerMessage {
+fn leader_query(
+    version: Version,
+    call_id: CallId,
+    auth_revision: u64,
+    query: Query,
+) -> PeerMessage {
     let query = Box::new(query.downgrade(version).unwrap_or(query));
     PeerMessage::LeaderQuery { call_id, auth_revision, query }
 }

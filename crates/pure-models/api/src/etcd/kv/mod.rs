@@ -164,7 +164,7 @@ fn range_query(request: &wire::RangeRequest, context: RangeContext) -> Result<Ra
         count_only: request.count_only,
         modified,
         create,
-        in_parts: false,
+        delivery: etcd::Delivery::Whole,
     })
 }
 

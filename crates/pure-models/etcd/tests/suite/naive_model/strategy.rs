@@ -63,7 +63,7 @@ pub(crate) fn query() -> impl Strategy<Value = RangeQuery> {
             count_only,
             modified,
             create,
-            in_parts: false,
+            delivery: etcd::Delivery::Whole,
         },
     )
 }

@@ -148,6 +148,8 @@ pub(crate) fn response(response: &Response) -> String {
             }
             Err(_) => "the requested changes are no longer retained".to_owned(),
         },
+        Response::Streamed(_) => "a streamed response".to_owned(),
+        Response::Part(_) => "a part of a streamed response".to_owned(),
         Response::Values(_) => "large values must be loaded first".to_owned(),
         Response::Deferred(_) => "a deferred read".to_owned(),
         Response::Encoded(bytes) => format!("an encoded response of {} bytes", bytes.len()),

@@ -194,7 +194,7 @@ const fn with_keys(id: i64) -> Query {
 }
 
 fn by(caller: &Caller, keyspace: KeyspaceId, body: Body) -> Request {
-    Request::new(caller.clone(), keyspace, body)
+    Request { from: Some([127, 0, 0, 1].into()), ..Request::new(caller.clone(), keyspace, body) }
 }
 
 /// Grants a lease, and attaches this many keys that start with `prefix`.
@@ -286,5 +286,18 @@ fn any_user_may_read_the_ttl_of_a_lease_but_its_keys_need_permission() {
         assert_eq!(read(user("ann"), with_keys(id)), Response::Error(Forbidden::Denied.into()));
         let anonymous = read(Caller::Anonymous, Query::LeaseTtl(id));
         assert_eq!(anonymous, Response::Error(Forbidden::Unauthenticated.into()));
+    }
+}
+
+/// Regression test: in a sharded keyspace, the permission check was rejected for spanning shards.
+#[test]
+fn a_user_may_list_the_leases_only_if_all_of_their_keys_are_readable() {
+    let (mut cluster, orders) = with_users_and_shards(3);
+    for keyspace in [KEYSPACE, orders] {
+        let list = by(&user("ann"), keyspace, Body::Read(Query::Leases.into()));
+        let id = lease_with_keys(&mut cluster, keyspace, "a", 5);
+        assert_eq!(result(cluster.execute(1, list.clone())), OpResult::Leases(vec![id]));
+        lease_with_keys(&mut cluster, keyspace, "secret", 1);
+        assert_eq!(cluster.execute(1, list), Response::Error(Forbidden::Denied.into()));
     }
 }

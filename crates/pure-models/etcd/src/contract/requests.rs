@@ -219,7 +219,9 @@ impl Operation for Query {
                 let others = (0..shards.count).filter(|shard| *shard != home);
                 Ok(Route::Many(core::iter::once(home).chain(others).collect()))
             }
-            Self::Leases | Self::Alarms => Ok(Route::Many((0..shards.count).collect())),
+            Self::Leases | Self::LeaseKeys(ALL_SESSIONS, _) | Self::Alarms => {
+                Ok(Route::Many((0..shards.count).collect()))
+            }
             // These cannot be merged across shards.
             Self::LeaseKeys(..) | Self::EndedLeases(_) | Self::HashKv(_) => {
                 Err(shards.reject_keyspace())

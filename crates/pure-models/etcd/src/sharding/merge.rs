@@ -96,7 +96,7 @@ impl Merge {
                     sum.kvs.iter_mut().for_each(|pair| pair.value = Bytes::new());
                 }
             }
-            (OpResult::Lease { status, keys }, _) => {
+            (OpResult::Lease { status, keys }, Query::Lease(_)) => {
                 // If the lease has ended, any keys still attached to it are about to be deleted.
                 keys.retain(|_| status.ttl_s > 0);
                 keys.sort_unstable();

@@ -375,5 +375,5 @@ fn charged(Reply { status, content_type, headers, body, .. }: Reply, client: &Cl
         HeaderValue::try_from(value).into_iter().for_each(|value| _ = all.insert(name, value));
     }
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    Upstream { status, headers: all, frame: Frame { bytes: body.into(), charge } }
+    Upstream { status, headers: all, frame: Frame { bytes: body, charge } }
 }

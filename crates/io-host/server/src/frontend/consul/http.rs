@@ -222,12 +222,7 @@ impl ConsulService {
         let (exchange, step) = Exchange::begin(call);
         let _held = exchange.time_limit().map(|_| hold()).transpose()?;
         let target = parts.uri.path_and_query().map_or("", |it| it.as_str());
-        let rendering = exchange.time_limit().map(|_| {
-            consul_api::rendering_key(
-                target,
-                agent_in(&parts.headers).as_ref().unwrap_or(&self.node),
-            )
-        });
+        let rendering = exchange.time_limit().map(|_| self.rendering_key(target, &parts.headers));
         let driver = Driver { service: self, caller, share, bytes, rendering };
         let ended = tokio::select! {
             biased;
@@ -243,6 +238,10 @@ impl ConsulService {
             return Err(rejection);
         }
         Ok(ended)
+    }
+
+    fn rendering_key(&self, target: &str, headers: &HeaderMap) -> String {
+        consul_api::rendering_key(target, agent_in(headers).as_ref().unwrap_or(&self.node))
     }
 
     async fn prepare(&self, caller: &ConsulCaller, path: &str) -> Result<(), Reply> {

@@ -13,7 +13,7 @@ use model::contract::Response as _;
 #[derive(Debug)]
 pub(super) enum Gathered {
     /// The responses are merged into one as they arrive.
-    Merged(Merge),
+    Merged(Box<Merge>),
     /// The responses are only collected, and the client's connection merges them as it reads.
     Streamed(Box<Streamed>),
 }
@@ -24,7 +24,7 @@ impl Gathered {
         if query.is_streamed() {
             return Some(Self::Streamed(Box::new(Streamed { query, shards: Vec::new() })));
         }
-        Merge::new(query).map(Self::Merged)
+        Merge::new(query).map(|it| Self::Merged(Box::new(it)))
     }
 
     /// See [`Merge::part`].
@@ -36,7 +36,7 @@ impl Gathered {
     }
 
     /// See [`Merge::bytes`].
-    pub(super) const fn bytes(&self) -> u64 {
+    pub(super) fn bytes(&self) -> u64 {
         match self {
             Self::Merged(merge) => merge.bytes(),
             Self::Streamed(_) => 0,

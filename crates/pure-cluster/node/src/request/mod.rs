@@ -39,6 +39,8 @@ pub mod poll;
 pub mod response;
 pub(crate) mod rights;
 pub mod snapshot;
+pub mod stream;
+pub(crate) mod transit;
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -367,6 +369,14 @@ impl Request {
             Body::Read(StateQuery::Service(query)) => query.since(),
             _ => Version::V1,
         }
+    }
+
+    /// Returns the request to forward instead of this one, if other nodes may be unable to decode
+    /// it at this cluster version.
+    pub(crate) fn downgrade(&self, version: Version) -> Option<Self> {
+        let Body::Read(StateQuery::Service(query)) = &self.body else { return None };
+        let body = Body::Read(query.downgrade(version)?.into());
+        Some(Self { body, ..self.clone() })
     }
 
     /// Returns the target keyspace, or `None` for requests about the cluster.

@@ -3,7 +3,7 @@
 
 use crate::request::keys::{is_range_unbounded, is_txn_unbounded, of_txn};
 use crate::request::quota::cost;
-use crate::request::{Command, LeaseGrant, LeaseQuery, LeaseStatus, Query};
+use crate::request::{Command, Delivery, LeaseGrant, LeaseQuery, LeaseStatus, Query};
 use crate::response::{OpResult, Response};
 use alloc::borrow::Cow;
 use alloc::vec::Vec;
@@ -181,7 +181,8 @@ impl Operation for Query {
             Self::Lease(LeaseQuery { id, renew: true }) => need(Need::Session(*id, Access::WRITE)),
             Self::Lease(LeaseQuery { id, renew: false }) => need(Need::Session(*id, Access::READ)),
             Self::Leases => need(Need::Session(ALL_SESSIONS, Access::READ)),
-            Self::Alarms => need(Need::User),
+            // As in etcd, only a lease's keys are protected by permissions, and its TTL is not.
+            Self::LeaseTtl(_) | Self::Alarms => need(Need::User),
             Self::HashKv(_) => need(Need::Root),
             Self::LeaseKeys(..) | Self::EndedLeases(_) => need(Need::Node),
         }
@@ -190,7 +191,8 @@ impl Operation for Query {
     fn has_large_response(&self, in_parts: bool) -> bool {
         match self {
             Self::Range(query) => {
-                !(in_parts && query.in_parts && query.is_plain()) && is_range_unbounded(query)
+                !(in_parts && query.delivery != Delivery::Whole && query.is_plain())
+                    && is_range_unbounded(query)
             }
             Self::Txn(txn) => is_txn_unbounded(txn),
             _ => false,
@@ -209,13 +211,17 @@ impl Operation for Query {
                 of_txn(txn, &mut |range, _| ranges.push(range.into_owned()));
                 shards.one(&ranges).map(Route::One)
             }
-            Self::Lease(LeaseQuery { id, renew: true }) => Ok(Route::One(shards.of_session(*id))),
+            Self::Lease(LeaseQuery { id, renew: true }) | Self::LeaseTtl(id) => {
+                Ok(Route::One(shards.of_session(*id)))
+            }
             Self::Lease(LeaseQuery { id, renew: false }) => {
                 let home = shards.of_session(*id);
                 let others = (0..shards.count).filter(|shard| *shard != home);
                 Ok(Route::Many(core::iter::once(home).chain(others).collect()))
             }
-            Self::Leases | Self::Alarms => Ok(Route::Many((0..shards.count).collect())),
+            Self::Leases | Self::LeaseKeys(ALL_SESSIONS, _) | Self::Alarms => {
+                Ok(Route::Many((0..shards.count).collect()))
+            }
             // These cannot be merged across shards.
             Self::LeaseKeys(..) | Self::EndedLeases(_) | Self::HashKv(_) => {
                 Err(shards.reject_keyspace())
@@ -231,6 +237,13 @@ impl Operation for Query {
 impl contract::Query for Query {
     type Response = Response;
 
+    fn downgrade(&self, version: Version) -> Option<Self> {
+        match self {
+            Self::LeaseTtl(_) if version <= Version::V3 => self.session().map(Self::Lease),
+            _ => None,
+        }
+    }
+
     fn lists_session_keys(&self) -> bool {
         matches!(self, Self::LeaseKeys(id, _) if *id != ALL_SESSIONS)
     }
@@ -240,7 +253,11 @@ impl contract::Query for Query {
     }
 
     fn session(&self) -> Option<LeaseQuery> {
-        if let Self::Lease(query) = self { Some(*query) } else { None }
+        match self {
+            Self::Lease(query) => Some(*query),
+            Self::LeaseTtl(id) => Some(LeaseQuery { id: *id, renew: false }),
+            _ => None,
+        }
     }
 
     fn with_session(

@@ -2,7 +2,9 @@
 //! `network`.
 
 mod account;
+mod capacity;
 mod pool;
 
-pub use account::{Account, Budget, Limit, Meter, Reservation};
+pub use account::{Account, Budget, Holder, Limit, Meter, Reservation};
+pub use capacity::{Capacity, Lifetime};
 pub use pool::{Charge, Owner, Pool, guarded};

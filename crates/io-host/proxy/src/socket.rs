@@ -2,8 +2,8 @@
 //! were read to detect the protocol, rewrites `:authority`, and paces reads.
 
 use crate::bounds::BACKLOG_BYTES_MAX;
-use ingress::authority::AuthorityRewriter;
 use ingress::http2::ReadPacer;
+use ingress::http2::authority::AuthorityRewriter;
 use ingress::sniff::{SniffedPrefix, WireProtocol};
 use std::io;
 use std::pin::Pin;

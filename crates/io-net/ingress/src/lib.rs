@@ -5,7 +5,6 @@
 //! divides budgets among clients, and defines how a proxy identifies its callers.
 
 pub mod allocator;
-pub mod authority;
 pub mod budget;
 pub mod evict;
 pub mod forwarded;

@@ -419,7 +419,8 @@ impl Frontend {
                 }
             }
         } else {
-            let (frontend, gateway) = (Arc::clone(self), gateway.cloned());
+            let frontend = Arc::clone(self);
+            let gateway = gateway.cloned();
             task::spawn(async move {
                 let request = request.map(Inflow::new);
                 let inflow = request.body().clone();

@@ -18,6 +18,7 @@ use crate::peer::tunnel::AdminConnection;
 use crate::transport::budget::Reservation;
 use crate::transport::budget::budgets::Budgets;
 use crate::transport::budget::share::HTTP2_ALLOWANCE_BYTES;
+use crate::transport::budget::shedding;
 use crate::transport::client_socket::ClientSocket;
 use crate::transport::http_slot::HttpSlot;
 use crate::transport::http2::pings::Pings;
@@ -25,15 +26,14 @@ use crate::transport::http2::repoll::Repoll;
 use crate::transport::http2::throttle::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES};
 use crate::transport::identity::Origin;
 use crate::transport::listen::{self, DnsSockets, Listener};
-use crate::transport::shedding;
 use crate::transport::slots::{ConnectionSlots, Protocol, Shortage};
 use crate::transport::traffic::Traffic;
 use config::{ConsulConfig, Keepalive, ZooKeeperSettings};
 
 use bytes::Bytes;
-use ingress::authority::AuthorityRewriter;
 use ingress::gateway::Gateway;
 use ingress::guard::Guard;
+use ingress::http2::authority::AuthorityRewriter;
 use ingress::sniff::{SniffedPrefix, WireProtocol};
 use ingress::task;
 use std::io;
@@ -235,7 +235,9 @@ async fn handshake(
         Some(Ok(Ok((_, _, WireProtocol::Tls)))) => {
             warn!(%from, "rejected a TLS client on an http:// listener");
         }
-        Some(Ok(Ok(sniffed))) => return start(sniffed, from, shared, slots),
+        Some(Ok(Ok((socket, prefix, protocol)))) => {
+            return start(socket, prefix, protocol, from, shared, slots);
+        }
         Some(Ok(Err(why))) => shared.dispatcher.gate.log_tls_failure(from, &why),
         Some(Err(_)) => {
             info!(%from, "closed client connection: the client sent no request in time")
@@ -247,7 +249,9 @@ async fn handshake(
 
 /// Returns the future that serves a connection whose protocol is known, unless it is rejected.
 fn start(
-    (socket, start, protocol): (Stream, SniffedPrefix, WireProtocol),
+    socket: Stream,
+    start: SniffedPrefix,
+    protocol: WireProtocol,
     from: SocketAddr,
     shared: Arc<ServiceContext>,
     slots: ConnectionSlots,
@@ -266,7 +270,8 @@ fn start(
         HttpSlot::new(slots.clone(), from.ip(), protocol.bytes(is_secure), Arc::clone(traffic))
     };
     if protocol == WireProtocol::Http1 {
-        let (budgets, routes) = (Arc::clone(&shared.budgets), Arc::clone(&shared.http));
+        let budgets = Arc::clone(&shared.budgets);
+        let routes = Arc::clone(&shared.http);
         return Some(http1::serve(slot(Protocol::Http1), stream, client, budgets, routes).boxed());
     }
     let slot = Arc::new(slot(Protocol::Http2));

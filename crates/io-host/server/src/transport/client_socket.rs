@@ -4,7 +4,7 @@
 use super::http2::pings::{GOAWAY_FRAME, Pings};
 use super::traffic::Traffic;
 use crate::metrics::Metrics;
-use ingress::authority::AuthorityRewriter;
+use ingress::http2::authority::AuthorityRewriter;
 use ingress::sniff::SniffedPrefix;
 use std::io::{self, IoSlice};
 use std::pin::Pin;

@@ -10,7 +10,6 @@ pub(crate) mod http2;
 pub(crate) mod http_slot;
 pub(crate) mod identity;
 pub(crate) mod listen;
-pub(crate) mod shedding;
 pub(crate) mod slots;
 pub(crate) mod traffic;
 pub(crate) mod watchdog;

@@ -4,7 +4,7 @@
 
 use super::budget::Reservation;
 use super::budget::share::{ADMINISTRATOR, ALLOWANCE_BYTES, HTTP2_ALLOWANCE_BYTES};
-use super::shedding::{Occupant, Occupants};
+use super::budget::shedding::{Occupant, Occupants};
 use super::traffic::Traffic;
 use crate::bounds::{
     DNS_CONNECTION_BYTES, HTTP1_CONNECTION_BYTES, HTTP2_CONNECTION_BYTES, TLS_BYTES,

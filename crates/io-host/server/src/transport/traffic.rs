@@ -1,7 +1,7 @@
 //! State shared between a client's socket and the task that serves it: the bytes transferred, the
 //! memory held, and whether reading is paused.
 
-use ingress::authority::Seen;
+use ingress::http2::authority::Seen;
 use ingress::http2::{CALL_STATE_BYTES, ReadPacer};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};

@@ -7,10 +7,10 @@
 //! Several budgets can draw on one [`Capacity`]. The thresholds apply to each budget separately, so
 //! a party that has used up its share of one budget can still use the others.
 
-use super::capacity::{Capacity, Lifetime};
+use super::usage::{Lifetime, Usage};
 use crate::network::Network;
 use bytes::Bytes;
-use parking_lot::MutexGuard;
+use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use std::collections::{HashMap, VecDeque};
@@ -47,6 +47,13 @@ pub struct Meter {
     pub rejected: Counter,
 }
 
+/// A total that is shared by several budgets, and that can change at any time.
+#[derive(Debug)]
+pub struct Capacity {
+    usage: Usage,
+    holdings: Mutex<Holdings>,
+}
+
 /// A limited resource of a node or proxy, which is shared among its clients.
 #[derive(Debug)]
 pub struct Budget {
@@ -60,7 +67,7 @@ pub struct Budget {
 
 /// The reservations of all budgets that share a capacity.
 #[derive(Debug, Default)]
-pub(super) struct Holdings {
+struct Holdings {
     /// The amount held by each party, by [`Budget::id`]. Parties that hold nothing have no entry.
     held: HashMap<(usize, Party), usize>,
     /// The waiting reservations, oldest first. There is at most one per account.
@@ -124,6 +131,34 @@ pub struct Reservation {
     amount: usize,
 }
 
+impl Capacity {
+    /// Creates a capacity with nothing reserved.
+    #[must_use]
+    pub fn new(total: usize) -> Arc<Self> {
+        let usage = Usage { total: total.into(), ..Usage::default() };
+        Arc::new(Self { usage, holdings: Mutex::default() })
+    }
+
+    /// Changes the total. Existing reservations are kept, even if they exceed it.
+    pub fn resize(&self, total: usize) {
+        if self.usage.total.swap(total, Relaxed) < total {
+            Holdings::grant(self.holdings.lock());
+        }
+    }
+
+    /// Returns the amount that is reserved from all budgets.
+    pub fn used(&self) -> usize {
+        self.usage.used()
+    }
+
+    /// Returns how much must be taken away from standing reservations. This is zero until they
+    /// hold seven eighths of the total, so that clients are not evicted right after they were
+    /// admitted.
+    pub fn standing_excess(&self) -> usize {
+        self.usage.standing_excess()
+    }
+}
+
 impl Budget {
     /// Creates a budget that shares its capacity with no other.
     #[must_use]
@@ -180,7 +215,7 @@ impl Budget {
 
     /// Returns the size that the budget has while no other budget uses its capacity.
     pub fn total(&self) -> usize {
-        self.limit.total.min(self.capacity.total_for(self.lifetime))
+        self.limit.total.min(self.capacity.usage.total_for(self.lifetime))
     }
 
     /// Returns the capacity that this budget draws on.
@@ -195,7 +230,7 @@ impl Budget {
 
     fn free(&self) -> usize {
         let own = self.limit.total.saturating_sub(self.used.load(Relaxed));
-        own.min(self.capacity.free_for(self.lifetime))
+        own.min(self.capacity.usage.free_for(self.lifetime))
     }
 
     fn holdings(&self) -> MutexGuard<'_, Holdings> {
@@ -294,9 +329,9 @@ impl Account {
         let change = |count: &AtomicUsize| count.store(count.load(Relaxed) + to - from, Relaxed);
         change(&self.held);
         change(&self.budget.used);
-        change(&self.budget.capacity.used);
+        change(&self.budget.capacity.usage.used);
         if self.budget.lifetime == Lifetime::Standing {
-            change(&self.budget.capacity.standing);
+            change(&self.budget.capacity.usage.standing);
         }
         if let Some(standing) = &self.standing {
             // The accounts of one connection can belong to different capacities, and locks.
@@ -355,7 +390,7 @@ impl Reservation {
 impl Holdings {
     /// Grants every waiting reservation that fits, and releases the lock. A reservation that does
     /// not fit does not block other accounts.
-    pub(super) fn grant(mut holdings: MutexGuard<'_, Self>) {
+    fn grant(mut holdings: MutexGuard<'_, Self>) {
         let mut granted = Vec::new();
         for waiter in std::mem::take(&mut holdings.waiting) {
             if waiter.granted.is_closed() {

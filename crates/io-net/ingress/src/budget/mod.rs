@@ -2,9 +2,11 @@
 //! `network`.
 
 mod account;
-mod capacity;
 mod pool;
+#[cfg(test)]
+mod tests;
+mod usage;
 
-pub use account::{Account, Budget, Holder, Limit, Meter, Reservation};
-pub use capacity::{Capacity, Lifetime};
+pub use account::{Account, Budget, Capacity, Holder, Limit, Meter, Reservation};
 pub use pool::{Charge, Owner, Pool, guarded};
+pub use usage::Lifetime;

@@ -4,7 +4,7 @@
 //! stored compactly and charged. The flow control window only reopens as the data is consumed, so a
 //! client that sends faster than it is served is slowed down.
 
-use crate::authority::FRAME_BYTES_MAX;
+use super::authority::FRAME_BYTES_MAX;
 use bytes::{Bytes, BytesMut};
 use futures_util::Stream;
 use h2::{Reason, RecvStream};

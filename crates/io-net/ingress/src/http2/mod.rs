@@ -1,4 +1,5 @@
-//! Replaces the HTTP/2 library's flood protection with back pressure.
+//! Adapts the HTTP/2 library: `authority` tolerates any `:authority`, and the rest replaces the
+//! library's flood protection with back pressure.
 //!
 //! The library protects its memory by closing the connection, and its counters cannot tell a flood
 //! from a busy client that obeys flow control:
@@ -12,10 +13,11 @@
 //! The library's limits on empty `DATA` frames and on `CONTINUATION` frames stay in effect. They
 //! cannot be configured, and only frames that carry next to nothing reach them.
 
+pub mod authority;
 mod inflow;
 mod pacer;
 
-use crate::authority::FRAME_BYTES_MAX;
+use authority::FRAME_BYTES_MAX;
 pub use inflow::Inflow;
 pub use pacer::{CALL_STATE_BYTES, ReadPacer, TABLE_STEP_BYTES};
 

@@ -3,7 +3,7 @@
 //! The library reads until the socket is empty, and keeps accepting frames while it cannot write.
 //! Flow control does not bound that memory, because a frame of ten bytes takes up hundreds.
 
-use crate::authority::Seen;
+use super::authority::Seen;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 /// The memory that the library and the connection need to track one call. Their tables never

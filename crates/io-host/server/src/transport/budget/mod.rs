@@ -3,5 +3,6 @@
 pub(crate) mod budgets;
 pub(crate) mod pool;
 pub(crate) mod share;
+pub(crate) mod shedding;
 
 pub(crate) use ingress::budget::{Account, Reservation};

@@ -4,7 +4,7 @@
 //! The address that holds the most loses its largest connection first. Its clients then reconnect,
 //! to this member if there is room or to another one.
 
-use super::budget::budgets::Budgets;
+use super::budgets::Budgets;
 use crate::metrics::Metrics;
 use ingress::network::Network;
 use parking_lot::Mutex;
@@ -45,7 +45,7 @@ impl Occupant {
 }
 
 impl Occupants {
-    pub(super) fn add(&self, from: IpAddr, standing_bytes: &Arc<AtomicUsize>) -> Arc<Occupant> {
+    pub(crate) fn add(&self, from: IpAddr, standing_bytes: &Arc<AtomicUsize>) -> Arc<Occupant> {
         let number = self.next_number.fetch_add(1, Relaxed);
         let standing_bytes = Arc::clone(standing_bytes);
         let occupant = Arc::new(Occupant { number, from, standing_bytes, eviction: Notify::new() });
@@ -53,7 +53,7 @@ impl Occupants {
         occupant
     }
 
-    pub(super) fn remove(&self, occupant: &Occupant) {
+    pub(crate) fn remove(&self, occupant: &Occupant) {
         self.all.lock().remove(&occupant.number);
     }
 

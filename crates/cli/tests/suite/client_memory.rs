@@ -145,7 +145,8 @@ pub(crate) fn put(key: &str, bytes: usize) -> PutRequest {
 
 pub(crate) async fn http2(security: Option<&Security>, url: &str) -> SendRequest<Bytes> {
     let socket = tls::dial(security, url).await.expect("connect");
-    let (client, connection) = h2::client::handshake(socket).await.expect("HTTP/2 handshake");
+    let handshake = ingress::http2::client().handshake(socket);
+    let (client, connection) = handshake.await.expect("HTTP/2 handshake");
     tokio::spawn(connection);
     client.ready().await.expect("client is ready")
 }

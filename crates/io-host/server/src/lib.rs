@@ -11,7 +11,6 @@
 
 mod auth;
 mod bounds;
-mod client_memory;
 pub mod error;
 mod frontend;
 mod lane;

@@ -51,17 +51,15 @@ fn step(resolution: &Resolution<'_>, findings: &Findings) -> Step {
 }
 
 impl Resolver {
-    /// Creates a resolver whose cache may use `cache_bytes` of memory. `workers` is called once per
-    /// transport.
+    /// Creates a resolver. `workers` is called once per transport.
     pub fn new(
         source: Box<dyn Source>,
         freshness: Freshness,
-        cache_bytes: usize,
         settings: Arc<Settings>,
         metrics: Metrics,
         workers: impl Fn() -> Workers,
     ) -> Self {
-        let cache = Arc::new(Cache::new(source, freshness, cache_bytes));
+        let cache = Arc::new(Cache::new(source, freshness));
         Self { cache, settings, metrics, udp_workers: workers(), tcp_workers: workers() }
     }
 

@@ -47,9 +47,8 @@ impl Gate {
         metrics: &Metrics,
     ) -> Result<Self, ServerError> {
         let lost = metrics.counted.audit_lost.clone();
-        let audit = config.audit.clone().map(|it| {
-            Audit::open(it, Arc::clone(&authenticator), lost, metrics.clients.audit_bytes)
-        });
+        let audit =
+            config.audit.clone().map(|it| Audit::open(it, Arc::clone(&authenticator), lost));
         Ok(Self {
             access: config.effective_access(),
             authenticator,
@@ -106,7 +105,7 @@ impl Gate {
             Caller::User { name, .. } | Caller::Token { name } => {
                 shares.of_user(Some(name.clone()), from)
             }
-            Caller::Administrator => shares.of_administrator(from),
+            Caller::Administrator => shares.of_user(Some("root".into()), from),
             _ if self.requires_users() => shares.of_unauthenticated(from),
             _ => shares.of_user(None, from),
         }

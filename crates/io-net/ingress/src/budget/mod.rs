@@ -3,10 +3,6 @@
 
 mod account;
 mod pool;
-#[cfg(test)]
-mod tests;
-mod usage;
 
-pub use account::{Account, Budget, Capacity, Holder, Limit, Meter, Reservation};
+pub use account::{Account, Budget, Limit, Meter, Reservation};
 pub use pool::{Charge, Owner, Pool, guarded};
-pub use usage::Lifetime;

@@ -13,8 +13,7 @@ use crate::frontend::grpc::trailers;
 use crate::lane::watch_pacer::PacedWaker;
 use crate::lane::watch_queue::{WatchPayload, WatchQueue, WatchUpdate};
 use crate::os::clock;
-use crate::transport::budget::pool::Charge;
-use crate::transport::budget::share::Share;
+use crate::transport::budget::pool::{Charge, Pool};
 use api::etcd::error::{Code, Status};
 use api::etcd::watch::encoded_events::{EncodedEvents, Response};
 use api::etcd::watch::{StreamOut, WatchEvent, WatchStream, end_of_stream, watch_bytes};
@@ -53,10 +52,10 @@ pub(in crate::frontend) fn serve(
     dispatcher: &Dispatcher,
     converters: Arc<Converters>,
     call: Call,
-    share: &Share,
+    pool: &Arc<Pool>,
     requests: MessageStream,
 ) -> http::Response<ResponseBody> {
-    let (events, updates) = WatchQueue::new(Some(Arc::clone(&share.events)));
+    let (events, updates) = WatchQueue::new(Some(Arc::clone(pool)));
     dispatcher.metrics().counted.streams.inc();
     trailers::response(WatchBody {
         dispatcher: dispatcher.clone(),
@@ -67,7 +66,7 @@ pub(in crate::frontend) fn serve(
         released: VecDeque::new(),
         stream: WatchStream::new(),
         requests: Some(requests),
-        charge: share.watches.nothing(),
+        charge: pool.nothing(),
         events,
         updates,
         paced_waker: dispatcher.watch_pacer.waker(),

@@ -2,12 +2,11 @@
 
 use super::probes::text;
 use super::{HttpClient, HttpRoutes};
-use crate::transport::budget::budgets::Budgets;
-use crate::transport::budget::share::Shares;
+use crate::transport::budget::share::{Budgets, Shares};
 use crate::transport::client_socket::ClientSocket;
-use crate::transport::http_slot::HttpSlot;
+use crate::transport::slots::Http1Slot;
 use crate::transport::watchdog::Watchdog;
-use http::{HeaderValue, Request, StatusCode, header};
+use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
@@ -18,7 +17,6 @@ use std::convert::Infallible;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
-use tracing::{debug, info, warn};
 
 /// Timeout for receiving a request's headers.
 const HEADERS_TIMEOUT: Duration = Duration::from_secs(30);
@@ -28,14 +26,13 @@ const BUFFER_BYTES_MAX: usize = 16 << 10;
 /// Serves the connection until the client disconnects, the connection is evicted, or the server
 /// stops.
 pub(in crate::frontend) async fn serve(
-    slot: HttpSlot,
     stream: ClientSocket,
     client: HttpClient,
+    slot: Http1Slot,
     budgets: Arc<Budgets>,
-    routes: Arc<HttpRoutes>,
+    routes: HttpRoutes,
 ) {
     let shares = Mutex::new(Shares::new(budgets, Arc::clone(&stream.traffic)));
-    let from = client.origin.from;
     let traffic = Arc::clone(&stream.traffic);
     let mut watchdog = Watchdog::new();
     let stalled = poll_fn(|context| watchdog.poll_stalled(context, &traffic, &shares.lock()));
@@ -44,15 +41,12 @@ pub(in crate::frontend) async fn serve(
         let mut shares = shares.lock();
         let (share, response) =
             routes.route(&client, &mut shares, parts, RequestBody::of_http1(body));
-        let is_admitted = share.is_none() || slot.admit();
-        slot.on_probe();
+        let is_admitted = slot.admit(share.is_some());
         async move {
             if !is_admitted {
-                let mut rejection = text(StatusCode::SERVICE_UNAVAILABLE, "too many connections\n");
-                rejection
-                    .headers_mut()
-                    .insert(header::CONNECTION, HeaderValue::from_static("close"));
-                return Ok(rejection.map(whole));
+                return Ok(
+                    text(StatusCode::SERVICE_UNAVAILABLE, "too many connections\n").map(whole)
+                );
             }
             Ok::<_, Infallible>(response.await)
         }
@@ -66,15 +60,10 @@ pub(in crate::frontend) async fn serve(
         // connection is never counted as idle.
         biased;
         // A client error only closes this connection.
-        ended = connection.as_mut() => return match ended {
-            Err(why) if why.is_parse() => info!(%from, %why, "closed client connection: invalid HTTP request"),
-            // This includes the timeout of an idle connection, which is routine.
-            Err(why) => debug!(%from, %why, "closed client connection"),
-            Ok(()) => {}
-        },
-        () = stalled => return warn!(%from, "closed client connection: the client is not reading its responses"),
+        _ = connection.as_mut() => return,
+        () = stalled => return,
         () = slot.evicted() => return,
-        () = client.origin.revoked() => return warn!(%from, "closed client connection: the certificate has been revoked"),
+        () = client.origin.revoked() => return,
         () = routes.dispatcher.closing() => connection.as_mut().graceful_shutdown(),
     }
     let _ = connection.await;

@@ -1,3 +1,4 @@
+#!/usr/bin/env python3
 """Reports the peak memory of three members under sustained writes, beside their limit.
 
 The members take writes to a sharded keyspace, optionally while one of them is down. Then the absent

@@ -1,6 +1,5 @@
 //! Divides a node's memory limit among everything that uses memory.
 //!
-//! Every buffer, queue and cache whose size depends on the load is bounded by one of these shares.
 //! A share is for the whole node, so it does not grow with the number of groups or connections.
 //!
 //! ```text

@@ -17,7 +17,7 @@ use crate::replica::Replica;
 use crate::state::memory::MemoryAccount;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use any_model::State;
+use any_model::{ServiceKind, State};
 use base::limits::{CHECKPOINT_BYTES, STATE_BYTES_MAX};
 use base::{GroupId, NodeId};
 use model::quota::{Shortage, Space, excess_history, is_history_worth_freeing};
@@ -233,7 +233,12 @@ pub(crate) fn headroom(memory: &MemoryAccount) -> u64 {
 /// Marks the shards that should evict their idle clients. That is all of them if the records of
 /// clients take up much of this node's memory, and otherwise those that a full node has stopped.
 fn want_evictions(groups: &mut Groups, memory: &MemoryAccount) {
-    let client_bytes = |it: &Replica| it.machine().service().map_or(0, State::client_bytes);
+    // Only etcd keyspaces have many shards, and an eviction can cost a ZooKeeper client its
+    // connection.
+    let client_bytes = |it: &Replica| {
+        let state = it.machine().service().filter(|it| it.service() == ServiceKind::Etcd);
+        state.map_or(0, State::client_bytes)
+    };
     let total: u64 = groups.iter().map(|(_, it)| client_bytes(it)).sum();
     let is_too_much = memory.shares().data.is_some_and(|most| total > most / 8);
     for replica in groups.all_untouched() {

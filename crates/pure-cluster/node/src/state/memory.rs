@@ -28,7 +28,7 @@ pub(crate) struct Usage {
     /// Writes that have been forwarded or proposed, and have not been applied yet.
     pub(crate) in_flight: u64,
     /// Entries that are waiting for the local disk or for their turn to be applied. Unlike
-    /// `in_flight`, this memory is released without any message from a peer.
+    /// `in_flight`, this memory is released without any further entries.
     pub(crate) queued: u64,
     /// Large values that are waiting for a checkpoint.
     pub(crate) unsaved: u64,
@@ -134,6 +134,20 @@ impl MemoryAccount {
         self.maybe_add_write(charge, bytes, self.shares.writes().min(free_data / 2), 1)
     }
 
+    /// Charges for a client's write to a shard whose window is full of other nodes' writes, and
+    /// returns true unless the node has no memory left for writes at all. Those nodes may have
+    /// larger windows, and must not starve this node's clients.
+    pub(crate) fn maybe_start_lone_write(&mut self, charge: &mut Charge, bytes: u64) -> bool {
+        let fits = charge.usage.in_flight > 0 && self.total.in_flight < 2 * self.shares.writes();
+        if fits {
+            self.update(
+                charge,
+                Usage { in_flight: charge.usage.in_flight + bytes, ..charge.usage },
+            );
+        }
+        fits
+    }
+
     /// Charges for a write that a follower has forwarded and returns true, unless it must be
     /// rejected. Followers pace their own writes, so this leaves enough space for several of them.
     pub(crate) fn maybe_accept_write(&mut self, charge: &mut Charge, bytes: u64) -> bool {
@@ -163,13 +177,14 @@ impl MemoryAccount {
     }
 
     /// Charges for `bytes` of entries from a leader and returns true, unless the follower must drop
-    /// them. Only memory that the follower can release alone is a reason to do so, because
-    /// uncommitted entries may need later entries in order to commit.
+    /// them. Uncommitted entries are no reason to do so, because they may need later entries in
+    /// order to commit.
     pub(crate) fn maybe_accept_entries(&mut self, charge: &mut Charge, bytes: u64) -> bool {
         let own = self.of_keyspace(charge);
         let free = (2 * self.shares.writes()).saturating_sub(self.total.queued);
-        let fits = is_within_threshold(own.queued, bytes, 3, free)
-            && !self.has_far_too_many_unsaved(charge);
+        // A shard that cannot apply its entries must not stop the other shards of its keyspace.
+        let is_first = charge.usage.queued == 0 && free > 0;
+        let fits = is_first || is_within_threshold(own.queued, bytes, 3, free);
         if fits {
             self.update(charge, Usage { queued: charge.usage.queued + bytes, ..charge.usage });
         }
@@ -295,12 +310,22 @@ mod tests {
     }
 
     #[test]
+    fn forwarded_writes_do_not_starve_the_clients_of_the_leader() {
+        let mut account = MemoryAccount::new(SHARES);
+        let mut charge = Charge::new(GroupId(2));
+        while account.maybe_accept_write(&mut charge, 10) {}
+        assert!(!account.maybe_start_write(&mut charge, 10, true));
+        assert!(account.maybe_start_lone_write(&mut charge, 10));
+    }
+
+    #[test]
     fn a_follower_only_drops_the_entries_of_the_keyspace_that_fills_its_queue() {
         let mut account = MemoryAccount::new(SHARES);
         let mut busy = Charge::new(GroupId(2));
         while account.maybe_accept_entries(&mut busy, 10) {}
         assert_eq!(account.total().queued, 1_500);
         assert!(account.maybe_accept_entries(&mut Charge::new(GroupId(3)), 10));
+        assert!(account.maybe_accept_entries(&mut Charge::new(GroupId(2)), 10), "another shard");
         account.update(&mut busy, Usage { in_flight: 1 << 30, ..Usage::default() });
         assert!(account.maybe_accept_entries(&mut busy, 10), "only later entries can commit these");
     }

@@ -16,6 +16,7 @@ use super::ReplicatedLog;
 use crate::replica::turn::TurnContext;
 use crate::state::machine::GroupMachine;
 use base::GroupId;
+use base::limits::LARGE_VALUE_BYTES;
 use consensus::entry::{Entry, EntryKind};
 use placement::sizing::LogSpace;
 
@@ -48,9 +49,12 @@ impl ReplicatedLog {
     /// be stored or applied first. The leader resends them when it notices the loss.
     pub(crate) fn has_memory_for(&mut self, turn: &mut TurnContext<'_>, entries: &[Entry]) -> bool {
         let bytes = entries.iter().map(|it| it.cost() as u64).sum();
-        entries.is_empty()
-            || self.sender.group == GroupId::METADATA
-            || turn.memory.maybe_accept_entries(&mut self.charge, bytes)
+        if entries.is_empty() || self.sender.group == GroupId::METADATA {
+            return true;
+        }
+        let adds_values = || entries.iter().any(|it| it.body.len() >= LARGE_VALUE_BYTES);
+        !(turn.memory.has_far_too_many_unsaved(&self.charge) && adds_values())
+            && turn.memory.maybe_accept_entries(&mut self.charge, bytes)
     }
 
     fn has_space_for_entries(

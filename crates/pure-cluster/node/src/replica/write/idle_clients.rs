@@ -1,8 +1,9 @@
 //! Decides which clients a leader evicts from its shard's deduplication table when memory is scarce.
 //!
 //! Each shard remembers the last idempotent write of up to 10,000 clients, and clients cannot delete
-//! those records. With many shards, short-lived clients would eventually fill a node's memory. A
-//! client only needs its record while it retries a write, so those that have been idle are evicted.
+//! those records. With many shards, short-lived clients would eventually fill a node's memory. Only
+//! idle clients are evicted, because they have no write to retry. Their next write is rejected
+//! without any effect, and they start over with a new ID.
 
 use any_model::State;
 use base::{Index, Time};

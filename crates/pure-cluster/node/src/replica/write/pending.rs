@@ -131,6 +131,11 @@ impl Writes {
         self.forwarded.values().map(|it| (ENTRY_COST + it.body.len()) as u64).sum()
     }
 
+    /// Returns true if any write has been forwarded or proposed, and has no outcome yet.
+    pub(crate) fn any_sent(&self) -> bool {
+        !self.forwarded.is_empty() || !self.placed.is_empty()
+    }
+
     /// Parks a write until a leader is known.
     pub(crate) fn park(&mut self, owner: WriteOrigin, body: Bytes) {
         sometimes!(RequestAwaitedLeader);

@@ -1,8 +1,8 @@
 //! Holds back a replica's client writes while its keyspace has too much in flight.
 //!
 //! A write that waits here uses no more memory than its request already did. Once it is proposed, it
-//! is also copied into a frame for each follower, and takes up memory on each of them. Waiting
-//! writes keep their order, since a ZooKeeper session's writes must not overtake each other.
+//! is also copied into a frame for each follower, and takes up memory on each of them. The writes
+//! wait in a queue, so that small ones cannot starve a large one.
 
 use super::pending::{WriteOrigin, WriteOutcome};
 use crate::replica::Replica;
@@ -53,6 +53,9 @@ impl Replica {
                 break;
             }
         }
+        if self.writes.throttled.is_empty() {
+            self.writes.throttled.shrink_to_fit();
+        }
         self.advance(turn);
     }
 
@@ -78,7 +81,9 @@ impl Replica {
     fn maybe_charge(&mut self, turn: &mut TurnContext<'_>, id: RequestId, bytes: usize) -> bool {
         let growth = turn.requests.growth_of(id);
         let bytes = growth.max((ENTRY_COST + bytes) as u64);
-        let fits = turn.memory.maybe_start_write(&mut self.log.charge, bytes, growth > 0);
+        let fits = turn.memory.maybe_start_write(&mut self.log.charge, bytes, growth > 0)
+            || !self.writes.pending.any_sent()
+                && turn.memory.maybe_start_lone_write(&mut self.log.charge, bytes);
         if !fits {
             self.log.on_queue_full(turn);
         }

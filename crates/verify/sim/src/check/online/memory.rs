@@ -1,7 +1,7 @@
 //! Checks that a node's shards stay within its working memory, like a container would.
 //!
-//! The checker measures the logs and the unsaved values itself, so it does not depend on the node's
-//! own account being right. It runs after every turn, and after a restart before the first one.
+//! The checker measures the logs and the unsaved values afresh, instead of reading the totals of the
+//! node's account. It runs after every turn, and after a restart before the first one.
 
 use crate::hardware::host::groups;
 use crate::record::{Violation, name};

@@ -25,7 +25,7 @@ pub(crate) fn run(args: &[&str]) -> Result {
     } else {
         return Err(format!("usage: {USAGE}").into());
     };
-    let old = &releases[RELEASES.len() - 1];
+    let old = releases.last().ok_or("no release to upgrade from")?;
     shell::run(&[], "cargo build --quiet -p cli")?;
     let new = shell::target()?.join("debug/trimaran");
     shell::execute(shell::command("tests/upgrade.sh").args([old, &new]))?;

@@ -2,6 +2,7 @@
 
 use crate::health::ClusterHealth;
 use crate::size::size;
+use proto::trimaranpb::DataMemory;
 use std::fmt;
 
 /// A member whose data and history use at least seven eighths of the memory that it has for them.
@@ -25,7 +26,7 @@ impl LowMemory {
         let low = health.nodes.iter().filter_map(|node| {
             let id = node.member.id;
             let memory = health.cluster_status.as_ref()?.memory.get(&id)?;
-            let (used, limit) = (memory.used, memory.limit);
+            let DataMemory { used, limit } = *memory;
             (used >= limit - limit / 8).then(|| Self { id, name: node.name(), used, limit })
         });
         low.collect()

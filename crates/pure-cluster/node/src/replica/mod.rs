@@ -38,7 +38,6 @@ pub(crate) mod rollback;
 mod state;
 mod timers;
 pub(crate) mod turn;
-mod usage;
 pub(crate) mod watch;
 pub(crate) mod write;
 

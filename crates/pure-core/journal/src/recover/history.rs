@@ -19,11 +19,11 @@
 //! A recycled file also contains records from its earlier use. Replay therefore accepts a record
 //! only if it has the next LSN and contains the hash of the previous record.
 
+use crate::disk::Disk;
 use crate::format::log_start::{GroupSummary, LogStart};
 use crate::format::record::{DecodedRecord, Record, RecordKind, RecordLink, decode};
 use crate::format::slot;
 use crate::recover::error::RecoverError;
-use crate::recover::overflow::{Overflow, Spilled};
 use crate::recover::window::WindowReader;
 use crate::wal::Segment;
 use crate::wal::buffer::Tail;
@@ -50,6 +50,19 @@ pub struct RecoveredEntry {
     pub body: Bytes,
     /// The LSN of the record that holds the entry.
     pub lsn: Lsn,
+}
+
+/// The committed entries of a group that were not kept in memory.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Spilled {
+    /// The index of the first entry.
+    pub first: Index,
+    /// The index of the last entry.
+    pub last: Index,
+    /// False if an entry in between is missing, or if a later record has discarded one.
+    pub is_complete: bool,
+    /// The LSN of the first entry, which distinguishes this range from those of earlier replicas.
+    pub(super) start: Lsn,
 }
 
 /// The recovered log state of one group.
@@ -151,7 +164,7 @@ pub(crate) struct Replay {
     /// Tracks the contents of each segment.
     pub(crate) segment_index: SegmentIndex,
     /// Each group's checkpoint index. Entries below it are not returned.
-    checkpointed: BTreeMap<GroupId, Index>,
+    pub(super) checkpointed: BTreeMap<GroupId, Index>,
 }
 
 impl Replay {
@@ -170,12 +183,13 @@ impl Replay {
 
     /// Replays the records in a file, starting at `offset`, until one is invalid or does not
     /// continue the hash chain. Returns the offset after the last record that was replayed.
+    /// `on_entry` is called with the body size of each entry that is kept in memory.
     pub(super) fn replay(
         &mut self,
         window: &mut WindowReader<'_>,
         Segment { seal, cipher, .. }: &Segment,
         mut offset: usize,
-        overflow: &mut Overflow<'_>,
+        mut on_entry: impl FnMut(&mut dyn Disk, &mut Self, usize),
     ) -> Result<usize, RecoverError> {
         loop {
             // A record may fail to decode just because it extends past the window, so retry with
@@ -197,10 +211,10 @@ impl Replay {
                         record.body = plain;
                     }
                     self.tail = Tail { lsn: link.lsn, hash };
-                    let is_over = self.keeps(&record) && overflow.on_entry(record.body.len());
+                    let kept_bytes = self.keeps(&record).then_some(record.body.len());
                     self.add(link, record);
-                    if is_over {
-                        overflow.spill(window.disk, &mut self.groups, &self.checkpointed);
+                    if let Some(bytes) = kept_bytes {
+                        on_entry(window.disk, self, bytes);
                     }
                     offset += stored;
                 }

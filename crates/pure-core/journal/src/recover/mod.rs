@@ -77,9 +77,9 @@ use crate::format::segment;
 use crate::format::segment::{HEAD_BYTES, RetiredSegment, SegmentHead};
 use crate::recover::cut::cut;
 use crate::recover::files::{LogEnd, SegmentFile, list_and_sync};
-use crate::recover::history::{GroupRecovered, RecoveredEntry, Replay};
+use crate::recover::history::{GroupRecovered, RecoveredEntry, Replay, Spilled};
 use crate::recover::lost_tail::find_missing;
-use crate::recover::overflow::{MemoryLimit, Overflow, Spilled};
+use crate::recover::overflow::{MemoryLimit, Overflow};
 use crate::recover::window::WindowReader;
 use crate::wal::durable_position::DurablePosition;
 use crate::wal::maintenance::Maintenance;
@@ -324,7 +324,9 @@ fn replay(
     history.recorded = history.recorded.max(head.first.prev());
     history.segment_index.open(head);
     let mut records = WindowReader::new(disk, &file.name, size);
-    segment.offset = history.replay(&mut records, &segment, HEAD_BYTES, overflow)? as u64;
+    let on_entry =
+        |disk: &mut dyn Disk, history: &mut Replay, bytes| overflow.on_entry(disk, history, bytes);
+    segment.offset = history.replay(&mut records, &segment, HEAD_BYTES, on_entry)? as u64;
     Ok(LogEnd { file: file.name.clone(), size, segment })
 }
 

@@ -13,9 +13,9 @@
 //!    ranges to the caller, who applies them.
 
 use crate::disk::Disk;
-use crate::recover::history::{GroupRecovered, RecoveredEntry};
-use alloc::collections::{BTreeMap, BTreeSet};
-use base::{GroupId, Index, Lsn};
+use crate::recover::history::{RecoveredEntry, Replay, Spilled};
+use alloc::collections::BTreeSet;
+use base::GroupId;
 
 /// The memory that a recovered entry uses in addition to its body, in bytes.
 const ENTRY_COST: u64 = 192;
@@ -34,19 +34,6 @@ impl MemoryLimit {
     pub const NONE: Self = Self { bytes: u64::MAX, exempt: BTreeSet::new() };
 }
 
-/// The committed entries of a group that were not kept in memory.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Spilled {
-    /// The index of the first entry.
-    pub first: Index,
-    /// The index of the last entry.
-    pub last: Index,
-    /// False if an entry in between is missing, or if a later record has discarded one.
-    pub is_complete: bool,
-    /// The LSN of the first entry, which distinguishes this range from those of earlier replicas.
-    pub(super) start: Lsn,
-}
-
 /// Receives a spilled entry, and the range that it has extended.
 pub(super) type Sink<'a> = &'a mut dyn FnMut(&mut dyn Disk, GroupId, Spilled, RecoveredEntry);
 
@@ -63,20 +50,15 @@ impl<'a> Overflow<'a> {
         Self { limit, added: 0, sink }
     }
 
-    /// Counts an entry that is kept in memory. Returns true if it is time to spill.
-    pub(super) const fn on_entry(&mut self, body_bytes: usize) -> bool {
+    /// Counts an entry that is kept in memory. At the limit, spills the committed entries after each
+    /// group's checkpoint. The entry at the checkpoint's index stays, because it shows whether the
+    /// log continues from the checkpoint.
+    pub(super) fn on_entry(&mut self, disk: &mut dyn Disk, replay: &mut Replay, body_bytes: usize) {
         self.added += ENTRY_COST + body_bytes as u64;
-        self.added > self.limit.bytes
-    }
-
-    /// Spills the committed entries after each group's checkpoint. The entry at the checkpoint's
-    /// index stays, because it shows whether the log continues from the checkpoint.
-    pub(super) fn spill(
-        &mut self,
-        disk: &mut dyn Disk,
-        groups: &mut BTreeMap<GroupId, GroupRecovered>,
-        checkpointed: &BTreeMap<GroupId, Index>,
-    ) {
+        if self.added <= self.limit.bytes {
+            return;
+        }
+        let Replay { groups, checkpointed, .. } = replay;
         self.added = 0;
         for (group, state) in groups.iter_mut().filter(|it| !self.limit.exempt.contains(it.0)) {
             let checkpoint = checkpointed.get(group).copied().unwrap_or_default();

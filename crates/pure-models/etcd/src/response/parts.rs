@@ -82,7 +82,8 @@ impl RangeDecoder {
     pub(crate) fn new(first: Bytes) -> Read<Self> {
         let mut reader = Reader::new(first.clone());
         let revision = Revision(reader.varint()?);
-        let (is_ok, kind) = (bool::take(&mut reader)?, reader.u8()?);
+        let is_ok = bool::take(&mut reader)?;
+        let kind = reader.u8()?;
         if !is_ok || kind != RANGE {
             return invalid("result kind", kind);
         }

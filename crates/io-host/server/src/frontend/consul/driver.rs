@@ -1,7 +1,7 @@
 //! Performs the I/O for an [`Exchange`], the state machine that handles one Consul request.
 
-use super::service::ConsulService;
-use super::shared_reads::{ExecutedBy, SharedReads};
+use super::service::{ConsulService, EvaluationKey};
+use super::shared_reads::ExecutedBy;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::service::consul::ConsulCaller;
 use crate::lane::watch_queue::{WatchPayload, WatchQueue};
@@ -14,7 +14,7 @@ use consul::{Action, Command, Read};
 use ingress::budget::{Reservation, guarded};
 use model::contract::Response as _;
 use model::{BadRequest, Consistency, Unavailable, UnknownOutcome};
-use node::event::{Caller, RequestError, WatchEvent};
+use node::event::{RequestError, WatchEvent};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -40,27 +40,6 @@ pub(super) struct Driver<'a> {
     pub(super) bytes: usize,
     /// The [rendering key](api::consul::rendering_key), if the request is a blocking query.
     pub(super) rendering: Option<String>,
-}
-
-/// The reads of blocking queries that are in progress.
-pub(super) type Evaluations = SharedReads<EvaluationKey, Result<Evaluation, RequestError>>;
-
-/// Everything that the result of a blocking query's read depends on, apart from the state. Two
-/// tokens never share a result, even if their permissions are currently the same.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct EvaluationKey {
-    caller: Caller,
-    secret: Option<String>,
-    /// The encoded read and consistency level.
-    read: Vec<u8>,
-    rendering: String,
-}
-
-// The key contains a token's secret.
-impl std::fmt::Debug for EvaluationKey {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("EvaluationKey")
-    }
 }
 
 /// The result of a finished exchange.

@@ -31,13 +31,13 @@ use consensus::contract::Stable;
 use consensus::entry::Place;
 use consensus::kind::ProtocolKind;
 use journal::disk::{Disk, DiskOp};
-use journal::history::GroupRecovered;
+use journal::history::{GroupRecovered, Spilled};
 use journal::identity::NON_VOTING_FILE;
 use journal::keyring::Keyring;
 use journal::quarantine;
 use journal::record::Owner;
 use journal::recover::fragments::read_fragments;
-use journal::recover::overflow::{MemoryLimit, Spilled};
+use journal::recover::overflow::MemoryLimit;
 use journal::recover::{RecoverError, Recovered, recover_within};
 use journal::wal::Options;
 

@@ -32,6 +32,12 @@ use model::session::ConnectionId;
 const CHANGE_BYTES_MAX: u64 = 64 << 20;
 const DELAY_TIMEOUTS_MAX: u32 = 5;
 
+/// Returns the limit for the events that all connections have not sent, and for the changes that
+/// they have not processed. Exceeding it closes connections, so it always fits a large transaction.
+pub(super) fn buffer_bytes_max(host: &ReplicaHost) -> u64 {
+    host.memory.change_bytes_max().max(16 << 20)
+}
+
 /// The feed for one keyspace. It exists as long as the keyspace has connections on this node.
 #[derive(Debug, Default)]
 pub(super) struct Feed {
@@ -163,7 +169,7 @@ impl Feed {
         // Cap each interval, so that a process pause is not mistaken for overload.
         delay.waited += now.since(delay.counted).min(election_timeout);
         delay.counted = now;
-        self.change_bytes > CHANGE_BYTES_MAX.min(super::buffer_bytes_max(host))
+        self.change_bytes > CHANGE_BYTES_MAX.min(buffer_bytes_max(host))
             || delay.waited >= election_timeout * DELAY_TIMEOUTS_MAX
     }
 

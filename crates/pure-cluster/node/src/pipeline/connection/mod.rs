@@ -57,14 +57,8 @@ use session::SessionKeeper;
 const WINDOW_BYTES: u64 = 256 << 10;
 
 /// The limit on a connection's unsent bytes, above which it is closed when an event is sent. If all
-/// connections together exceed [`buffer_bytes_max`], the limit is only the window.
+/// connections together exceed [`feed::buffer_bytes_max`], the limit is only the window.
 const UNSENT_BYTES_MAX: u64 = 64 << 20;
-
-/// Returns the limit for the events that all connections have not sent, and for the changes that
-/// they have not processed. Exceeding it closes connections, so it always fits a large transaction.
-fn buffer_bytes_max(host: &ReplicaHost) -> u64 {
-    host.memory.change_bytes_max().max(16 << 20)
-}
 
 /// The number of election timeouts without a leader after which new sessions are rejected
 /// immediately. A session that has been waiting this long is abandoned unless the node knows of a
@@ -403,7 +397,7 @@ impl Clients {
             };
             let key =
                 key.get_or_insert_with(|| KeyRange::One(Bytes::copy_from_slice(change.key())));
-            let most = if self.unsent > buffer_bytes_max(cx.host) {
+            let most = if self.unsent > feed::buffer_bytes_max(cx.host) {
                 WINDOW_BYTES
             } else {
                 UNSENT_BYTES_MAX

@@ -25,6 +25,7 @@ pub(crate) mod leadership;
 pub(crate) mod pending_changes;
 pub(crate) mod state;
 pub(crate) mod unapplied;
+mod usage;
 
 use crate::disk::stall::STALL_ELECTIONS;
 use crate::event::{Action, Note, Response, Served};

@@ -193,17 +193,7 @@ fn model_of(group: GroupId, records: &[Record]) -> GroupRecovered {
 
     let committed = Index(committed);
     let released = Index(0);
-    GroupRecovered {
-        incarnation,
-        era,
-        vote,
-        base,
-        released,
-        below: None,
-        committed,
-        entries,
-        spilled: None,
-    }
+    GroupRecovered { incarnation, era, vote, base, released, committed, entries, ..<_>::default() }
 }
 
 /// Returns the files of an unencrypted checkpoint.

@@ -1,6 +1,5 @@
 //! The rendered result of a blocking query's read, which identical queries can share.
 
-use crate::consul::input::Params;
 use crate::consul::reply::Reply;
 use alloc::string::String;
 use base::Revision;
@@ -48,7 +47,8 @@ impl Evaluation {
 pub fn rendering_key(target: &str, agent: &str) -> String {
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let mut key = form_urlencoded::Serializer::new(String::new());
-    let is_near_agent = Params::parse(query).all("near").any(|it| it == "_agent");
+    let is_near_agent =
+        form_urlencoded::parse(query.as_bytes()).any(|(_, value)| value.contains("_agent"));
     key.append_pair(path, if is_near_agent { agent } else { "" });
     // These two only determine when the query returns.
     let is_rendered = |name: &str| !matches!(name, "index" | "wait");

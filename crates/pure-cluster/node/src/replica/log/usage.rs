@@ -1,6 +1,6 @@
 //! Measures the memory that a replica uses, for the node's [account](crate::state::memory).
 
-use super::Replica;
+use crate::replica::Replica;
 use crate::state::memory::{MemoryAccount, Usage};
 
 impl Replica {

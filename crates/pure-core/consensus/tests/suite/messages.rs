@@ -117,17 +117,21 @@ fn truncated_messages_and_trailing_bytes_are_rejected() {
     }
 }
 
+/// A small body would keep the whole frame in memory.
 #[test]
-fn decoded_entry_bodies_share_the_frame_buffer() {
-    let entries = vec![entry(301, b"a body of some length")];
-    let whole: Bytes =
-        bytes(&message(Content::Append { prev: PLACE, commit: Index(0), entries })).into();
-    let frame = whole.as_ptr_range();
-    let ProtocolMessage::Raft(message) = ProtocolMessage::decode(whole.clone()).unwrap() else {
-        unreachable!("expected a Raft message")
-    };
-    let Content::Append { entries, .. } = message.content else { panic!("expected an append") };
-    assert!(frame.contains(&entries[0].body.as_ptr()));
+fn only_large_entry_bodies_share_the_frame_buffer() {
+    for (size, is_shared) in [(100, false), (base::limits::PROTOCOL_MESSAGE_BYTES_MAX, true)] {
+        let mut entries = vec![entry(301, b"")];
+        entries[0].body = vec![7; size].into();
+        let whole: Bytes =
+            bytes(&message(Content::Append { prev: PLACE, commit: Index(0), entries })).into();
+        let frame = whole.as_ptr_range();
+        let ProtocolMessage::Raft(message) = ProtocolMessage::decode(whole.clone()).unwrap() else {
+            unreachable!("expected a Raft message")
+        };
+        let Content::Append { entries, .. } = message.content else { panic!("expected an append") };
+        assert_eq!(frame.contains(&entries[0].body.as_ptr()), is_shared);
+    }
 }
 
 #[test]

@@ -145,6 +145,7 @@ fn check(prng: &mut Prng, rows: u64) {
         Query::LeaseKeys(1, LeaseStatus::default()),
         Query::Leases,
         Query::EndedLeases(ids.clone()),
+        Query::LeaseTtl(1),
         Query::Alarms,
         Query::HashKv(None),
         Query::HashKv(Some(Revision(2))),

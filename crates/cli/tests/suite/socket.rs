@@ -370,9 +370,13 @@ fn root_can_read_from_a_consul_server_without_flags_and_gets_a_hint_for_writes()
         let _consul = Running::start(consul);
         let socket = admin_socket(&dir.join("data/trimaran"));
         wait_until("the server loads its data", || UnixStream::connect(&socket).is_ok());
+        // A backup is incomplete while the server is still creating this keyspace's shard.
+        wait_until("the Consul keyspace is healthy", || {
+            let status = call_as(by(0), "status");
+            status.code == Some(0) && status.out.lines().any(|it| it.starts_with("consul "))
+        });
         let saved = call_as(by(0), "snapshot save backup");
         assert_eq!(saved.code, Some(0), "{saved:?}");
-        wait_until("the cluster is healthy", || call_as(by(0), "status").code == Some(0));
         let doctor = call_as(by(0), "doctor");
         assert!(doctor.out.contains("administration requires"), "{doctor:?}");
 

@@ -586,9 +586,11 @@ impl Params {
     }
 
     /// Gives the nodes so little memory that they must evict entries and throttle writes, for two of
-    /// five seeds from 100 onward, in every theme.
+    /// five seeds from 100 onward, in every theme but `wan`. Its checkers assume that a leader is not
+    /// limited to a few entries per round trip, and that followers drop none.
     pub(crate) const fn choose_memory(&mut self, seed: u64) {
         let working = match seed % 5 {
+            _ if matches!(self.theme, Theme::Wan) => return,
             2 if seed >= 100 => 16 << 10,
             4 if seed >= 100 => 64 << 10,
             _ => return,

@@ -19,7 +19,7 @@ const STREAM_BYTES_MAX: usize = 5 << 20;
 /// Returns options with 16 MiB of memory for data, and no cache for large values.
 fn little_memory(name: &str, seed: u64) -> BootOptions {
     BootOptions {
-        memory: base::memory::MemoryShares::of(Some(296 << 20)),
+        memory: crate::harness::small_node(),
         segment_bytes: 16 << 20,
         cache_bytes: 0,
         ..options(name, seed)

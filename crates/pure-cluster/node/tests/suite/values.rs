@@ -39,7 +39,7 @@ fn small_cache(name: &str, seed: u64) -> BootOptions {
 /// Returns options that limit the memory for reading values to 16 MiB per node.
 fn little_memory(name: &str, seed: u64) -> BootOptions {
     BootOptions {
-        memory: crate::harness::data_limit(Some(16 << 20)),
+        memory: crate::harness::small_node(),
         segment_bytes: 16 << 20,
         ..small_cache(name, seed)
     }

@@ -784,3 +784,9 @@ pub(crate) const fn as_administrator(body: Body) -> Request {
 pub(crate) const fn data_limit(data: Option<u64>) -> MemoryShares {
     MemoryShares { data, ..MemoryShares::UNLIMITED }
 }
+
+/// Returns the shares of a small node that has 16 MiB for data.
+pub(crate) fn small_node() -> MemoryShares {
+    const DATA: u64 = 16 << 20;
+    MemoryShares { data: Some(DATA), ..MemoryShares::of(Some(MemoryShares::limit_for(DATA))) }
+}

@@ -455,11 +455,21 @@ impl Progress {
     /// checkpoint is at `newest`.
     ///
     /// A follower whose next index was evicted may still have the entries, so it is probed at the
-    /// start of the log before it is sent a checkpoint.
+    /// start of the log before it is sent a checkpoint. A probe in flight is only replaced once it is
+    /// overdue. Otherwise, frequent evictions would make every response stale before it arrived.
     pub fn on_trimmed(&mut self, first: Index, newest: Index) {
         if self.next < first {
             match &mut self.mode {
-                ReplicationMode::Probe { .. } | ReplicationMode::Replicate(_) => self.probe(first),
+                ReplicationMode::Probe { sent: Some(_) } => {
+                    if self.probe_timer.take_due() {
+                        let backoff = self.probe_timer;
+                        self.probe(first);
+                        self.probe_timer = backoff;
+                    }
+                }
+                ReplicationMode::Probe { sent: None } | ReplicationMode::Replicate(_) => {
+                    self.probe(first);
+                }
                 ReplicationMode::Behind { pin } => {
                     self.next = first;
                     *pin = if *pin < first.prev() { newest } else { *pin };
@@ -943,6 +953,42 @@ mod tests {
         assert!(progress.needs_probe(), "a probe is needed even without entries to send");
         progress.on_sent(Index(11), 0);
         assert!(!progress.needs_probe());
+    }
+
+    /// Returns a follower whose probe after index 11 is in flight, while the log now starts at 30.
+    fn probe_overtaken_by_eviction() -> Progress {
+        let mut progress = replicating();
+        progress.on_trimmed(Index(12), Index(15));
+        progress.on_sent(Index(14), 1);
+        progress.on_trimmed(Index(30), Index(35));
+        progress
+    }
+
+    #[test]
+    fn eviction_does_not_replace_a_probe_in_flight() {
+        let mut rejected = probe_overtaken_by_eviction();
+        assert!(!rejected.ready());
+        assert!(rejected.on_behind(Index(11), Index(30), Index(35)), "the rejection still counts");
+        assert_eq!(rejected.pin(), Some(Index(35)));
+
+        let mut accepted = probe_overtaken_by_eviction();
+        accepted.on_matched(Index(14));
+        accepted.on_trimmed(Index(30), Index(35));
+        assert_eq!((accepted.needs_probe(), accepted.next()), (true, Index(30)));
+    }
+
+    #[test]
+    fn an_overdue_probe_of_evicted_entries_is_replaced_with_backoff() {
+        let mut progress = probe_overtaken_by_eviction();
+        for (first, expected_ticks) in [(Index(30), 4), (Index(40), 8)] {
+            let ticks = (1..100).find(|_| {
+                progress.on_tick(Time::ZERO, TIMING);
+                progress.on_trimmed(first, first);
+                progress.needs_probe()
+            });
+            assert_eq!((ticks, progress.next()), (Some(expected_ticks), first));
+            progress.on_sent(first, 1);
+        }
     }
 
     /// Once the entries after a pinned checkpoint are evicted, the follower needs a newer

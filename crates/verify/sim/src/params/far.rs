@@ -6,6 +6,7 @@ use super::{
     some, us,
 };
 use base::prng::Prng;
+use consensus::entry::ENTRY_COST;
 use core::time::Duration;
 
 /// The number of sequential disk syncs that an election may wait for: one already in progress, the
@@ -30,6 +31,17 @@ impl Params {
     /// Returns the longest time for one round trip and one sync when there are no faults.
     pub(crate) fn commit_time(&self) -> Duration {
         self.trip().max(self.net.delay_max * 2) + self.sync() + self.turn
+    }
+
+    /// Estimates the working memory that a node needs in order to keep up with the clients.
+    ///
+    /// Writes get an eighth of the working memory, and a large value stays there until a checkpoint
+    /// has stored it, which takes about eight syncs.
+    pub(super) fn memory_for_load(&self) -> u64 {
+        let per_round = self.load.clients as u64 * (self.load.bytes + ENTRY_COST as u64);
+        let per_commit = u128::from(per_round) * self.commit_time().as_micros()
+            / self.load.think_time.as_micros().max(1);
+        u64::try_from(8 * 8 * per_commit).unwrap_or(u64::MAX)
     }
 
     /// Returns how long a healthy majority may go without a leader, and without committing a write.

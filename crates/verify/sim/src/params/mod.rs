@@ -586,16 +586,17 @@ impl Params {
     }
 
     /// Gives the nodes so little memory that they must evict entries and throttle writes, for two of
-    /// five seeds from 100 onward, in every theme but `wan`. Its checkers assume that a leader is not
-    /// limited to a few entries per round trip, and that followers drop none.
-    pub(crate) const fn choose_memory(&mut self, seed: u64) {
+    /// five seeds from 100 onward. A `wan` run is only limited if its load fits in that memory.
+    /// Otherwise, followers drop entries, and the leader resends them more often than is allowed.
+    pub(crate) fn choose_memory(&mut self, seed: u64) {
         let working = match seed % 5 {
-            _ if matches!(self.theme, Theme::Wan) => return,
             2 if seed >= 100 => 16 << 10,
             4 if seed >= 100 => 64 << 10,
             _ => return,
         };
-        self.memory = MemoryShares { data: None, working };
+        if self.theme != Theme::Wan || self.memory_for_load() <= working {
+            self.memory = MemoryShares { data: None, working };
+        }
     }
 
     /// Returns the number of initial members. The other machines stay empty until a new member

@@ -9,8 +9,8 @@
 //! ```
 //!
 //! Data can be in memory twice, while a checkpoint is written from a snapshot or installed beside
-//! the state that it replaces. As long as the data is below its limit, both unused parts are lent
-//! out: one to the caches and one to the clients. They are taken back as the data grows.
+//! the state that it replaces. As long as the data is below its limit, the caches and large responses
+//! borrow the unused memory. It is taken back as the data grows.
 
 const MIB: u64 = 1 << 20;
 
@@ -61,13 +61,6 @@ impl MemoryShares {
         limit.saturating_sub(FIXED_BYTES) / 5 * 2 / MIB * MIB
     }
 
-    /// Returns the memory for client connections, and for their requests, responses and watches,
-    /// on a node that holds `stored` bytes of data.
-    #[must_use]
-    pub fn clients(self, stored: u64) -> u64 {
-        self.working / 8 * 3 + self.loan(stored)
-    }
-
     /// Returns the memory for writes on their way from the proposal to the state machine, including
     /// their copies in the WAL buffer and in the queues to and from peers.
     #[must_use]
@@ -106,7 +99,8 @@ mod tests {
             let shares = MemoryShares::of(Some(limit));
             let most = shares.data.unwrap();
             for stored in [0, most / 3, most] {
-                let used = 2 * stored + shares.clients(stored) + shares.caches(stored);
+                let clients = shares.working / 8 * 3 + shares.loan(stored);
+                let used = 2 * stored + clients + shares.caches(stored);
                 let used = used + shares.writes() + shares.reads();
                 assert!(used + shares.working / 4 <= limit, "{stored} of {limit}");
             }

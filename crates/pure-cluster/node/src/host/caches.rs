@@ -52,14 +52,16 @@ fn trim_logs(host: &mut ReplicaHost, now: Time, bytes_max: u64) -> u64 {
         host.groups.iter().map(|(_, it)| size(it)).collect()
     };
     let not_backlog = |it: &Replica| committed_bytes(it) - backlog_bytes(it);
-    let spare = level(sizes(host, not_backlog), SPARE_BYTES_MAX.min(bytes_max / 2));
+    let spare = max_min_share(sizes(host, not_backlog), SPARE_BYTES_MAX.min(bytes_max / 2));
     let held_bytes = to_usize(spare).min(host.factory.retention.held_bytes);
     share_backlog(host, now, (host.factory.backlog_bytes as u64).min(bytes_max / 2));
     for Replica { log, quiescence, .. } in host.groups.all_untouched() {
         log.limit_held(quiescence.group_time(now), held_bytes);
     }
-    let needed =
-        level(sizes(host, not_backlog), bytes_max.saturating_sub(host.groups.backlog_bytes()));
+    let needed = max_min_share(
+        sizes(host, not_backlog),
+        bytes_max.saturating_sub(host.groups.backlog_bytes()),
+    );
     for replica in host.groups.all_untouched().filter(|it| not_backlog(it) > needed) {
         base::sometimes!(NeededEntriesEvicted);
         replica.log.evict(to_usize(needed));
@@ -95,13 +97,13 @@ fn share_backlog(host: &mut ReplicaHost, now: Time, budget: u64) {
 fn trim_watch_backlogs(host: &mut ReplicaHost) -> u64 {
     let budget = host.memory.change_bytes_max();
     let sizes = host.groups.iter().map(|(_, it)| it.watches.backlog_bytes()).collect();
-    let bytes_max = level(sizes, budget).min(budget).min(WATCH_BACKLOG_BYTES_MAX);
+    let bytes_max = max_min_share(sizes, budget).min(budget).min(WATCH_BACKLOG_BYTES_MAX);
     host.groups.all_untouched().map(|it| it.watches.limit_backlog(bytes_max)).sum()
 }
 
 /// Returns the highest size to which the holders can be cut so that their total is within `budget`,
 /// or `u64::MAX` if it already is.
-fn level(mut sizes: Vec<u64>, mut budget: u64) -> u64 {
+fn max_min_share(mut sizes: Vec<u64>, mut budget: u64) -> u64 {
     if sizes.iter().sum::<u64>() <= budget {
         return u64::MAX;
     }
@@ -135,9 +137,9 @@ mod tests {
 
     #[test]
     fn only_the_largest_holders_are_cut() {
-        assert_eq!(level([5, 100, 0, 40].into(), 145), u64::MAX);
-        assert_eq!(level([5, 100, 0, 40].into(), 144), 99);
-        assert_eq!(level([5, 100, 0, 40].into(), 65), 30);
-        assert_eq!(level([5, 100, 0, 40].into(), 0), 0);
+        assert_eq!(max_min_share([5, 100, 0, 40].into(), 145), u64::MAX);
+        assert_eq!(max_min_share([5, 100, 0, 40].into(), 144), 99);
+        assert_eq!(max_min_share([5, 100, 0, 40].into(), 65), 30);
+        assert_eq!(max_min_share([5, 100, 0, 40].into(), 0), 0);
     }
 }

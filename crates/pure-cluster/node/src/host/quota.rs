@@ -124,7 +124,7 @@ impl Quotas {
 
     /// Returns the groups that this node leads and whose history exceeds the memory limit of one of
     /// their holders, or that have idle clients to evict.
-    fn with_too_much_history(&self, groups: &Groups, memory: &MemoryAccount) -> Vec<GroupId> {
+    fn with_memory_to_free(&self, groups: &Groups, memory: &MemoryAccount) -> Vec<GroupId> {
         let is_short = self.history_max.is_some() || !self.short_peers.is_empty();
         let has_too_much = |replica: &Replica| {
             let most = self.space_of(groups, memory, replica).history_max;
@@ -167,7 +167,7 @@ impl Quotas {
                 }
             }
         }
-        let mut compacting = self.with_too_much_history(groups, memory);
+        let mut compacting = self.with_memory_to_free(groups, memory);
         compacting.extend(&self.on_full_disks);
         compacting
     }
@@ -247,12 +247,12 @@ fn want_evictions(groups: &mut Groups, memory: &MemoryAccount) {
     }
 }
 
-/// Returns a group that should write a checkpoint early, because of the large values or the log
-/// that it shares with the other groups.
+/// Returns a group that should write a checkpoint early, because its large values use too much
+/// memory or because the WAL as a whole has grown too long.
 ///
 /// Each group's own threshold does not bound the log as a whole. That matters for the time that a
 /// restart takes, and for a damaged log, which is read into memory.
-pub(super) fn with_too_much_unsaved(groups: &Groups, memory: &MemoryAccount) -> Option<GroupId> {
+pub(super) fn with_checkpoint_due(groups: &Groups, memory: &MemoryAccount) -> Option<GroupId> {
     let idle = groups.iter().filter(|(_, it)| it.checkpoints.is_idle());
     let (bytes, group) = if memory.should_save_values() {
         idle.map(|(group, it)| (it.unsaved_bytes(), group)).max()?

@@ -10,7 +10,7 @@ use crate::disk::account::{PendingWrites, RebuildReservation};
 use crate::disk::space::DiskSpace;
 use crate::event::Action;
 use crate::host::groups::Groups;
-use crate::host::quota::{headroom, with_too_much_unsaved};
+use crate::host::quota::{headroom, with_checkpoint_due};
 use crate::host::storage::Storage;
 use crate::job::FillCost;
 use crate::job::values::Copies;
@@ -44,7 +44,7 @@ pub(crate) fn measure_space(host: &mut ReplicaHost, now: Time, out: &mut Vec<Act
         .iter()
         .find(|(_, it)| it.checkpoints.can_remove_values(it.machine()))
         .map(|(group, _)| group);
-    let unsaved = with_too_much_unsaved(&host.groups, &host.memory);
+    let unsaved = with_checkpoint_due(&host.groups, &host.memory);
     if let Some(group) =
         unsaved.or(released).or_else(|| with_checkpoint_at_risk(&host.groups, &host.disk))
     {

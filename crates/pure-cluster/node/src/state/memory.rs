@@ -196,7 +196,7 @@ impl MemoryAccount {
         self.has_more_unsaved_than(charge, self.unsaved_bytes_max())
     }
 
-    /// Returns true if this node must also turn away the large writes that other nodes have
+    /// Returns true if this node must also reject the large writes that other nodes have
     /// admitted, because its checkpoints are slower than theirs.
     pub(crate) fn has_far_too_many_unsaved(&self, charge: &Charge) -> bool {
         self.has_more_unsaved_than(charge, 2 * self.unsaved_bytes_max())

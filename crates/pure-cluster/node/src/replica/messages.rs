@@ -65,9 +65,7 @@ impl Replica {
                 let why = "the disk has no space for its entries";
                 turn.out.push(Action::Note(Note::Dropped { from, why }));
             }
-            PeerMessage::ProtocolMessage(message)
-                if !log.has_memory_for(turn, message.replicated_entries()) =>
-            {
+            PeerMessage::ProtocolMessage(message) if !log.has_memory_for(turn, &message) => {
                 base::sometimes!(EntriesDroppedForMemory);
                 let why = "entries arrive faster than they can be stored";
                 turn.out.push(Action::Note(Note::Dropped { from, why }));

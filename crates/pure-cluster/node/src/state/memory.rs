@@ -176,19 +176,18 @@ impl MemoryAccount {
         false
     }
 
-    /// Charges for `bytes` of entries from a leader and returns true, unless the follower must drop
-    /// them. Uncommitted entries are no reason to do so, because they may need later entries in
-    /// order to commit.
-    pub(crate) fn maybe_accept_entries(&mut self, charge: &mut Charge, bytes: u64) -> bool {
+    /// Returns false if a follower must drop `bytes` of entries from its leader. Uncommitted entries
+    /// are no reason to do so, because they may need later entries in order to commit.
+    pub(crate) fn can_accept_entries(&self, charge: &Charge, bytes: u64) -> bool {
         let own = self.of_keyspace(charge);
         let free = (2 * self.shares.writes()).saturating_sub(self.total.queued);
         // A shard that cannot apply its entries must not stop the other shards of its keyspace.
         let is_first = charge.usage.queued == 0 && free > 0;
-        let fits = is_first || is_within_threshold(own.queued, bytes, 3, free);
-        if fits {
-            self.update(charge, Usage { queued: charge.usage.queued + bytes, ..charge.usage });
-        }
-        fits
+        is_first || is_within_threshold(own.queued, bytes, 3, free)
+    }
+
+    pub(crate) fn on_entries_accepted(&mut self, charge: &mut Charge, bytes: u64) {
+        self.update(charge, Usage { queued: charge.usage.queued + bytes, ..charge.usage });
     }
 
     /// Returns true if a keyspace's large writes must wait for a checkpoint.
@@ -322,11 +321,13 @@ mod tests {
     fn a_follower_only_drops_the_entries_of_the_keyspace_that_fills_its_queue() {
         let mut account = MemoryAccount::new(SHARES);
         let mut busy = Charge::new(GroupId(2));
-        while account.maybe_accept_entries(&mut busy, 10) {}
+        while account.can_accept_entries(&busy, 10) {
+            account.on_entries_accepted(&mut busy, 10);
+        }
         assert_eq!(account.total().queued, 1_500);
-        assert!(account.maybe_accept_entries(&mut Charge::new(GroupId(3)), 10));
-        assert!(account.maybe_accept_entries(&mut Charge::new(GroupId(2)), 10), "another shard");
+        assert!(account.can_accept_entries(&Charge::new(GroupId(3)), 10));
+        assert!(account.can_accept_entries(&Charge::new(GroupId(2)), 10), "another shard");
         account.update(&mut busy, Usage { in_flight: 1 << 30, ..Usage::default() });
-        assert!(account.maybe_accept_entries(&mut busy, 10), "only later entries can commit these");
+        assert!(account.can_accept_entries(&busy, 10), "only later entries can commit these");
     }
 }

@@ -586,17 +586,16 @@ impl Params {
     }
 
     /// Gives the nodes so little memory that they must evict entries and throttle writes, for two of
-    /// five seeds from 100 onward. A `wan` run is only limited if its load fits in that memory.
-    /// Otherwise, followers drop entries, and the leader resends them more often than is allowed.
+    /// five seeds from 100 onward. The clients of a `wan` run keep retrying after the faults have
+    /// ended, so its nodes get enough memory for that backlog to drain.
     pub(crate) fn choose_memory(&mut self, seed: u64) {
         let working = match seed % 5 {
             2 if seed >= 100 => 16 << 10,
             4 if seed >= 100 => 64 << 10,
             _ => return,
         };
-        if self.theme != Theme::Wan || self.memory_for_load() <= working {
-            self.memory = MemoryShares { data: None, working };
-        }
+        let least = if self.theme == Theme::Wan { self.memory_for_load() } else { 0 };
+        self.memory = MemoryShares { data: None, working: least.max(working) };
     }
 
     /// Returns the number of initial members. The other machines stay empty until a new member

@@ -17,8 +17,19 @@ use crate::replica::turn::TurnContext;
 use crate::state::machine::GroupMachine;
 use base::GroupId;
 use base::limits::LARGE_VALUE_BYTES;
+use consensus::contract::Lead;
 use consensus::entry::{Entry, EntryKind};
+use consensus::message::ProtocolMessage;
 use placement::sizing::LogSpace;
+
+/// The memory that the entries of one message need.
+#[derive(Debug)]
+pub(super) struct Batch {
+    /// The leader that this replica was following when they arrived.
+    lead: Lead,
+    bytes: u64,
+    has_large_values: bool,
+}
 
 impl ReplicatedLog {
     /// Returns true if there is enough space to append these entries. Otherwise records that they
@@ -45,16 +56,39 @@ impl ReplicatedLog {
         false
     }
 
-    /// Charges the memory account for these entries and returns true, unless earlier entries must
-    /// be stored or applied first. The leader resends them when it notices the loss.
-    pub(crate) fn has_memory_for(&mut self, turn: &mut TurnContext<'_>, entries: &[Entry]) -> bool {
-        let bytes = entries.iter().map(|it| it.cost() as u64).sum();
-        if entries.is_empty() || self.sender.group == GroupId::METADATA {
+    /// Charges the memory account for a message's entries and returns true, unless earlier entries
+    /// must be stored or applied first.
+    ///
+    /// After a drop, the leader's later appends are dropped too, until the first one would fit.
+    /// Rejecting them would make the leader resend that one on every round trip.
+    pub(crate) fn has_memory_for(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        message: &ProtocolMessage,
+    ) -> bool {
+        if !message.is_bulk() || self.sender.group == GroupId::METADATA {
             return true;
         }
-        let adds_values = || entries.iter().any(|it| it.body.len() >= LARGE_VALUE_BYTES);
-        !(turn.memory.has_far_too_many_unsaved(&self.charge) && adds_values())
-            && turn.memory.maybe_accept_entries(&mut self.charge, bytes)
+        let fits = |batch: &Batch| {
+            !(batch.has_large_values && turn.memory.has_far_too_many_unsaved(&self.charge))
+                && turn.memory.can_accept_entries(&self.charge, batch.bytes)
+        };
+        self.dropped.take_if(|it| it.lead != self.lead || fits(it));
+        if self.dropped.is_some() {
+            return false;
+        }
+        let entries = message.replicated_entries();
+        let batch = Batch {
+            lead: self.lead,
+            bytes: entries.iter().map(|it| it.cost() as u64).sum(),
+            has_large_values: entries.iter().any(|it| it.body.len() >= LARGE_VALUE_BYTES),
+        };
+        if !entries.is_empty() && !fits(&batch) {
+            self.dropped = Some(batch);
+            return false;
+        }
+        turn.memory.on_entries_accepted(&mut self.charge, batch.bytes);
+        true
     }
 
     fn has_space_for_entries(

@@ -82,6 +82,8 @@ pub(crate) struct ReplicatedLog {
     unsynced_bytes: u64,
     /// The replica's charge in the node's memory account.
     pub(crate) charge: Charge,
+    /// The first entries that were dropped for lack of memory, until they would fit.
+    dropped: Option<admission::Batch>,
     /// The durable LSN that was last reported to the protocol.
     reported: Lsn,
     proposals: u64,
@@ -136,6 +138,7 @@ impl ReplicatedLog {
             unsynced: VecDeque::new(),
             unsynced_bytes: 0,
             charge: Charge::new(sender.group),
+            dropped: None,
             reported: Lsn::ZERO,
             proposals: 0,
             pending_bytes_max,

@@ -82,6 +82,12 @@ struct Forwarded {
     until: Option<Time>,
 }
 
+impl Forwarded {
+    const fn cost(&self) -> u64 {
+        (ENTRY_COST + self.body.len()) as u64
+    }
+}
+
 /// A write whose log position is known.
 #[derive(Debug)]
 struct PlacedWrite {
@@ -101,6 +107,8 @@ pub(crate) struct Writes {
     rejected: VecDeque<(Time, WriteOrigin, Bytes)>,
     /// Writes that were sent to a leader that has not reported their log position yet.
     forwarded: BTreeMap<CallId, Forwarded>,
+    /// The total cost of `forwarded`, in bytes.
+    forwarded_bytes: u64,
     /// A lower bound on the earliest `until` in `forwarded`.
     unknown_until: Option<Time>,
     /// Writes that have been appended to a log, by index. At most one of the writes at each index
@@ -127,8 +135,8 @@ impl Writes {
     }
 
     /// Returns the size of the forwarded writes whose log position is not known yet, in bytes.
-    pub(crate) fn forwarded_bytes(&self) -> u64 {
-        self.forwarded.values().map(|it| (ENTRY_COST + it.body.len()) as u64).sum()
+    pub(crate) const fn forwarded_bytes(&self) -> u64 {
+        self.forwarded_bytes
     }
 
     /// Returns true if any write has been forwarded or proposed, and has no outcome yet.
@@ -160,7 +168,7 @@ impl Writes {
         sometimes!(Forwarded);
         self.last.number += 1;
         let sent = Forwarded { owner, to, ballot, body, since, until: None };
-        self.forwarded.insert(self.last, sent);
+        self.add_forwarded(self.last, sent);
         self.last
     }
 
@@ -189,7 +197,7 @@ impl Writes {
             }
             None => {
                 // The log will reveal the outcome once it reaches the next ballot.
-                self.forwarded.insert(call_id, it);
+                self.add_forwarded(call_id, it);
                 None
             }
             Some((index, ballot)) if index <= applied => {
@@ -228,7 +236,19 @@ impl Writes {
 
     fn responded(&mut self, from: NodeId, call_id: CallId) -> Option<Forwarded> {
         let waits = self.forwarded.get(&call_id).is_some_and(|it| it.to == from);
-        waits.then(|| self.forwarded.remove(&call_id)).flatten()
+        let removed = waits.then(|| self.forwarded.remove(&call_id))??;
+        self.forwarded_bytes -= removed.cost();
+        Some(removed)
+    }
+
+    fn add_forwarded(&mut self, call_id: CallId, write: Forwarded) {
+        self.forwarded_bytes += write.cost();
+        self.forwarded.insert(call_id, write);
+    }
+
+    fn retain_forwarded(&mut self, mut keeps: impl FnMut(&mut Forwarded) -> bool) {
+        self.forwarded.retain(|_, it| keeps(it));
+        self.forwarded_bytes = self.forwarded.values().map(Forwarded::cost).sum();
     }
 
     /// Clears the cached results once no forwarded write is waiting for its position.
@@ -334,7 +354,7 @@ impl Writes {
             known = known.prev();
         }
         let mut never = Vec::new();
-        self.forwarded.retain(|_, it| {
+        self.retain_forwarded(|it| {
             if !over(it) {
                 return true;
             }
@@ -439,7 +459,7 @@ impl Writes {
         };
         self.parked.retain(|(owner, _)| keeps(owner));
         self.rejected.retain(|(_, owner, _)| keeps(owner));
-        self.forwarded.retain(|_, it| !gone(&it.owner));
+        self.retain_forwarded(|it| !gone(&it.owner));
         self.placed.retain(|_, waiting| {
             waiting.retain(|it| !gone(&it.owner));
             !waiting.is_empty()

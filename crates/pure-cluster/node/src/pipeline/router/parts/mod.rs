@@ -48,19 +48,18 @@ impl CallKind {
 
 /// Returns the memory limit for responses in transit.
 ///
-/// It is a third of the share for reads, plus the memory that is set aside for data and its copies
-/// but is unused. A node without replicas, which forwards everything, therefore has the most.
+/// It is a third of the share for reads, plus the unused share for data, from which it displaces
+/// the caches. A node without replicas, which forwards everything, therefore has the most.
 pub(super) fn bytes_max(host: &ReplicaHost, kind: CallKind) -> usize {
     let shares = host.memory.shares();
     let own = shares.reads() / 3;
     let unused = match shares.data {
-        Some(most) => most.saturating_sub(host.memory.total().stored),
-        None => RESPONSE_BYTES_MAX as u64,
+        Some(_) => shares.loan(host.memory.total().stored),
+        None => 2 * RESPONSE_BYTES_MAX as u64,
     };
     // A read can be retried, but dropping a write's response would lose its outcome.
     let kept_for_writes = if kind == CallKind::Read { own / 4 } else { 0 };
-    usize::try_from(unused.saturating_mul(2).saturating_add(own - kept_for_writes))
-        .unwrap_or(usize::MAX)
+    usize::try_from(unused.saturating_add(own - kept_for_writes)).unwrap_or(usize::MAX)
 }
 
 pub(super) fn request_part(net: &mut Network, call: PeerCall, group: GroupId, part: PartId) {

@@ -101,6 +101,7 @@ pub fn held_to_wire(held: ShardStatus) -> wire::Held {
             unconfirmed_entries: held.survivor.unconfirmed_entries,
             quarantined: held.survivor.is_quarantined,
             awaits_repair: held.survivor.awaits_repair,
+            has_unread_log: held.survivor.has_unread_log,
         }),
         lock_delay_ms: held.lock_delay_ms,
         lock_lifetime_ms: held.lock_lifetime_ms,

@@ -17,8 +17,8 @@ use client::own::{Held, Keyspace, LostShard, RebuildPlan, Shard};
 use client::wire::{Member, MemberListRequest};
 use diagnosis::cluster_status::{ClusterStatus, Liveness};
 use diagnosis::plan::recovery::{
-    SavedCopy, choose_source, is_unreported_holder, members_under_repair, newer_unusable_survivor,
-    unsettled_shard,
+    SavedCopy, choose_source, is_unreported_holder, member_with_unread_log, members_under_repair,
+    newer_unusable_survivor, unsettled_shard,
 };
 use diagnosis::size::{counted, size};
 use offline::upload::{SavedKeyspace, ShardSubset, UploadScope};
@@ -59,6 +59,14 @@ pub(in crate::command) async fn run(
     let old = status.keyspace(name).ok_or_else(|| unknown(name))?;
     check_settled(status, old)?;
     check_unresponsive(status, old)?;
+    if let Some(member) = member_with_unread_log(status, old) {
+        let name = status.name(member);
+        return Err(Failure::error(format!(
+            "nothing was changed: the quarantined log of {name} may hold the newest writes, but \
+             does not fit in its memory\n  \
+             try: restart {name} with more memory, or stop it to recover without its data"
+        )));
+    }
     let saved =
         args.from.as_ref().map(|path| find(path, &args.decryption, name, name)).transpose()?;
     let header = context.client.send(MemberListRequest::default()).await?.header;

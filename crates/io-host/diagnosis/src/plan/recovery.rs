@@ -32,6 +32,14 @@ pub fn is_unreported_holder(status: &ClusterStatus, keyspace: &Keyspace, member:
     !status.has_reported(member.id) && lost.any(|holders| holders.contains(&member.id))
 }
 
+/// Returns a member that may have entries of a lost shard in a quarantined log that it has not read.
+/// The best source for that shard is then unknown.
+pub fn member_with_unread_log(status: &ClusterStatus, keyspace: &Keyspace) -> Option<u64> {
+    let lost = keyspace.shards.iter().filter(|it| status.lost_holders(it).is_some());
+    let mut replicas = lost.flat_map(|it| status.survivors(it.group));
+    replicas.find(|(_, held)| held.survivor.is_some_and(|it| it.has_unread_log)).map(|(id, _)| id)
+}
+
 /// Chooses the source for recovering a lost shard: the most recent surviving replica, or the backup
 /// if it is known to be more recent.
 pub fn choose_source(status: &ClusterStatus, shard: &Shard, saved: SavedCopy) -> LostShard {
@@ -86,6 +94,18 @@ mod tests {
         status.add(vec![held(5)], Some(1));
         status.add(vec![Held { non_voting: true, survivor, ..held(9) }], Some(2));
         status
+    }
+
+    #[test]
+    fn a_quarantined_log_that_was_not_read_is_reported() {
+        let shard = Shard { group: GROUP, nodes: vec![1, 2, 3], ..Shard::default() };
+        let keyspace = Keyspace { shards: vec![shard], ..Keyspace::default() };
+        let mut status = status(true);
+        assert_eq!(member_with_unread_log(&status, &keyspace), None);
+        let survivor = Some(Survivor { has_unread_log: true, ..Survivor::default() });
+        let held = Held { group: GROUP, non_voting: true, survivor, ..Held::default() };
+        status.add(vec![held], Some(3));
+        assert_eq!(member_with_unread_log(&status, &keyspace), Some(3));
     }
 
     fn recovery(status: &ClusterStatus) -> (u64, Vec<u64>, Option<u64>) {

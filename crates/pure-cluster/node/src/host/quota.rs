@@ -251,7 +251,7 @@ fn want_evictions(groups: &mut Groups, memory: &MemoryAccount) {
 /// memory or because the WAL as a whole has grown too long.
 ///
 /// Each group's own threshold does not bound the log as a whole. That matters for the time that a
-/// restart takes, and for a damaged log, which is read into memory.
+/// restart takes, and for a damaged log, which must fit in memory to be of any use.
 pub(super) fn with_checkpoint_due(groups: &Groups, memory: &MemoryAccount) -> Option<GroupId> {
     let idle = groups.iter().filter(|(_, it)| it.checkpoints.is_idle());
     let (bytes, group) = if memory.should_save_values() {

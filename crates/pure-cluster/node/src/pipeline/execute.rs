@@ -459,14 +459,16 @@ pub(crate) fn shards(
 /// Returns the position of a replica's log, and the data that a recovery from it would use.
 fn survivor_status(host: &ReplicaHost, replica: &Replica) -> (Place, SurvivorStatus) {
     let awaits_repair = host.version >= Version::V3 && replica.awaits_repair();
+    let has_unread_log = host.groups.quarantined.may_have_unread_entries(replica);
+    let empty = SurvivorStatus { awaits_repair, has_unread_log, ..SurvivorStatus::default() };
     let Some(log) = SurvivingLog::of(&host.groups, replica) else {
-        return (Place::default(), SurvivorStatus { awaits_repair, ..SurvivorStatus::default() });
+        return (Place::default(), empty);
     };
     let status = SurvivorStatus {
         entries: log.entries.len() as u64,
         unconfirmed_entries: log.rank.index.0 - log.committed.0,
         is_quarantined: log.is_quarantined,
-        awaits_repair,
+        ..empty
     };
     (log.rank, status)
 }

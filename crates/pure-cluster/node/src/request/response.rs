@@ -344,6 +344,9 @@ pub struct SurvivorStatus {
     /// replica may be listed in [`metadata::rebuild::RebuildPlan::non_voting`]. Always false before
     /// cluster version 3.
     pub awaits_repair: bool,
+    /// Whether the node has a quarantined log that did not fit in its memory. The other fields
+    /// then ignore that log, although it may hold the newest entries.
+    pub has_unread_log: bool,
 }
 
 /// The status of a shard, as seen by its local replica.

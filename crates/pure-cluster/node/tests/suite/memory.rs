@@ -250,3 +250,39 @@ fn idle_clients_are_evicted_when_their_records_use_too_much_memory() {
     let is_gap = |response| response == Response::Error(model::BadRequest::SequenceGap.into());
     assert!(is_gap(cluster.execute(0, delete(2, 2))));
 }
+
+/// Returns whether each shard of a node reports that a recovery would miss its quarantined log.
+fn unread_logs(cluster: &mut Cluster, at: usize) -> Vec<bool> {
+    let response = cluster.execute(at, plain(Body::Shards { scans_sessions: false }));
+    let Response::Shards(all) = response else { panic!("{response:?}") };
+    let shards = all.iter().filter(|it| it.group > GroupId::DEFAULT);
+    shards.map(|it| it.survivor.has_unread_log).collect()
+}
+
+#[test]
+fn a_damaged_log_that_does_not_fit_stays_on_disk_and_is_repaired_from_peers() {
+    let (mut cluster, groups) = with_shards(unlimited, 2);
+    revision(&cluster.put(0, "marked", "<damaged>"));
+    (0..2).for_each(|_| _ = write_a_lot(&mut cluster));
+    wait(&mut cluster, Duration::from_secs(2));
+    (0..3).for_each(|at| cluster.kill(at));
+    crate::rescue::damage_record(&mut cluster.disks[0], b"<damaged>");
+
+    cluster.options = limited;
+    cluster.start(0);
+    wait(&mut cluster, Duration::from_secs(1));
+    assert_eq!(unread_logs(&mut cluster, 0), [true, true]);
+    // With more memory, the entries are available to `recover shards`.
+    cluster.kill(0);
+    cluster.options = unlimited;
+    cluster.start(0);
+    wait(&mut cluster, Duration::from_secs(1));
+    assert_eq!(unread_logs(&mut cluster, 0), [false, false]);
+
+    cluster.kill(0);
+    cluster.options = limited;
+    (0..3).for_each(|at| cluster.start(at));
+    converge(&mut cluster, &groups);
+    wait(&mut cluster, Duration::from_secs(5));
+    assert_eq!(unread_logs(&mut cluster, 0), [false, false]);
+}

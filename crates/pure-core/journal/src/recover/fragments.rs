@@ -22,8 +22,9 @@ use crate::format::record::{DecodedRecord, Record, RecordLink, decode};
 use crate::format::reserved::FileError;
 use crate::format::segment::{self, HEAD_BYTES, SegmentHead};
 use crate::recover::first_head;
-use crate::recover::history::{GroupRecovered, apply_record};
+use crate::recover::history::{GroupRecovered, apply_record, is_kept};
 use crate::recover::lost_tail::each_valid_link;
+use crate::recover::overflow::ENTRY_COST;
 use crate::recover::window::WindowReader;
 use crate::wal::Segment;
 use crate::wal::options::Options;
@@ -67,12 +68,42 @@ pub fn read_fragments(
     options: &Options,
     checkpointed: &BTreeMap<GroupId, Index>,
 ) -> Result<LogFragments, DiskError> {
+    Ok(scan(disk, options, checkpointed, None)?.found)
+}
+
+/// Like [`read_fragments`], but skips the fragments of the live log. Returns `None` if the entries
+/// would use more than `bytes_max` of memory.
+///
+/// # Errors
+///
+/// Fails only if a disk operation fails.
+pub fn read_quarantined(
+    disk: &mut dyn Disk,
+    options: &Options,
+    checkpointed: &BTreeMap<GroupId, Index>,
+    bytes_max: u64,
+) -> Result<Option<LogFragments>, DiskError> {
+    let scan = scan(disk, options, checkpointed, Some(bytes_max))?;
+    Ok((!scan.is_over_limit()).then_some(scan.found))
+}
+
+fn scan<'a>(
+    disk: &mut dyn Disk,
+    options: &Options,
+    checkpointed: &'a BTreeMap<GroupId, Index>,
+    quarantined_bytes_max: Option<u64>,
+) -> Result<Scan<'a>, DiskError> {
     let mut files = disk.list()?;
     // Sorting by name puts the quarantined files first, and the segments of each log in order.
     files.sort_unstable();
     let starts = read_log_starts(disk, options, &files)?;
-    let mut scan = Scan { starts, checkpointed, next: None, found: LogFragments::default() };
+    let found = LogFragments::default();
+    let mut scan =
+        Scan { starts, checkpointed, quarantined_bytes_max, bytes: 0, next: None, found };
     for (file, size) in files {
+        if scan.is_over_limit() {
+            break;
+        }
         let name = file.strip_prefix(QUARANTINE_PREFIX).unwrap_or(&file);
         let Some(number) = segment::number_of(options.lane, name) else { continue };
         let is_quarantined = name != file;
@@ -93,7 +124,7 @@ pub fn read_fragments(
             }
         })?;
     }
-    Ok(scan.found)
+    Ok(scan)
 }
 
 /// Returns the positions at which a log may start: the very first record, and the position in each
@@ -153,13 +184,24 @@ fn open_record(stored: &Bytes, segment: &Segment) -> Option<(RecordLink, Record,
 struct Scan<'a> {
     starts: Vec<LogStart>,
     checkpointed: &'a BTreeMap<GroupId, Index>,
+    /// The limit for `bytes`, if only the quarantined fragments are wanted.
+    quarantined_bytes_max: Option<u64>,
+    /// The memory used by the entries that have been kept.
+    bytes: u64,
     /// The LSN and the `prev_hash` of the record that would extend the last fragment.
     next: Option<(Lsn, u64)>,
     found: LogFragments,
 }
 
 impl Scan<'_> {
+    fn is_over_limit(&self) -> bool {
+        self.quarantined_bytes_max.is_some_and(|most| self.bytes > most)
+    }
+
     fn add(&mut self, link: RecordLink, record: Record, hash: u64, is_quarantined: bool) {
+        if self.is_over_limit() {
+            return;
+        }
         let position = (link.lsn, link.prev_hash);
         // Retired segments may still exist before the start of a log. The floor file supersedes
         // them.
@@ -170,7 +212,12 @@ impl Scan<'_> {
             let is_prefix = start.is_some();
             self.found.fragments.push(LogFragment { is_quarantined, is_prefix, groups });
         }
-        if let Some(fragment) = self.found.fragments.last_mut() {
+        if let Some(fragment) = self.found.fragments.last_mut()
+            && (fragment.is_quarantined || self.quarantined_bytes_max.is_none())
+        {
+            if is_kept(self.checkpointed, &record) {
+                self.bytes += ENTRY_COST + record.body.len() as u64;
+            }
             apply_record(&mut fragment.groups, self.checkpointed, link.lsn, record);
         }
         self.next = Some((link.lsn.next(), hash));

@@ -211,7 +211,8 @@ impl Replay {
                         record.body = plain;
                     }
                     self.tail = Tail { lsn: link.lsn, hash };
-                    let kept_bytes = self.keeps(&record).then_some(record.body.len());
+                    let kept_bytes =
+                        is_kept(&self.checkpointed, &record).then_some(record.body.len());
                     self.add(link, record);
                     if let Some(bytes) = kept_bytes {
                         on_entry(window.disk, self, bytes);
@@ -225,14 +226,6 @@ impl Replay {
                 _ => return Ok(offset),
             }
         }
-    }
-
-    /// Returns true if the record is an entry that no checkpoint covers.
-    fn keeps(&self, record: &Record) -> bool {
-        let (RecordKind::Entry { index, .. } | RecordKind::Slot { index, .. }) = record.kind else {
-            return false;
-        };
-        self.checkpointed.get(&record.group).is_none_or(|it| index >= *it)
     }
 
     fn follows(&self, link: &RecordLink) -> bool {
@@ -249,6 +242,14 @@ impl Replay {
         }
         apply_record(&mut self.groups, &self.checkpointed, link.lsn, record);
     }
+}
+
+/// Returns true if the record is an entry that no checkpoint covers.
+pub(super) fn is_kept(checkpointed: &BTreeMap<GroupId, Index>, record: &Record) -> bool {
+    let (RecordKind::Entry { index, .. } | RecordKind::Slot { index, .. }) = record.kind else {
+        return false;
+    };
+    checkpointed.get(&record.group).is_none_or(|it| index >= *it)
 }
 
 /// Applies the record at `lsn` to the state of its group. Entries below the group's checkpoint

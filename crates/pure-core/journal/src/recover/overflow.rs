@@ -18,7 +18,7 @@ use alloc::collections::BTreeSet;
 use base::GroupId;
 
 /// The memory that a recovered entry uses in addition to its body, in bytes.
-const ENTRY_COST: u64 = 192;
+pub(super) const ENTRY_COST: u64 = 192;
 
 /// The limit on the entries that recovery keeps in memory.
 #[derive(Clone, PartialEq, Eq, Debug)]

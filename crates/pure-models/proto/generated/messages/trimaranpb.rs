@@ -740,6 +740,9 @@ pub struct Survivor {
     /// It cannot vote until a quorum of other voters has repaired it. Never set before cluster version 3.
     #[prost(bool, tag = "4")]
     pub awaits_repair: bool,
+    /// Its node has a quarantined log that did not fit in memory, and that may hold newer entries.
+    #[prost(bool, tag = "5")]
+    pub has_unread_log: bool,
 }
 /// The last entry of a replica's log. The best survivor of a lost quorum has the highest one, compared in this order.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

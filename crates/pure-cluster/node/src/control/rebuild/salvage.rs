@@ -47,6 +47,7 @@ impl Salvages {
             .groups
             .get(group)
             .filter(|it| is_survivor && it.machine().is_loaded())
+            .filter(|it| !host.groups.quarantined.may_have_unread_entries(it))
             .ok_or(Unavailable::Elsewhere)?;
         let log = SurvivingLog::of(&host.groups, replica).ok_or(Unavailable::Elsewhere)?;
         let last = log.rank;

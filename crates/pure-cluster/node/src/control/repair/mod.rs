@@ -28,6 +28,7 @@ use crate::control::eligibility::Eligibility;
 use crate::event::{Action, Halt, Joining, Member, Note, ReplacementObstacle};
 use crate::host::ReplicaHost;
 use crate::host::groups::Groups;
+use crate::host::groups::survivor::QuarantinedLogs;
 use crate::host::network::Network;
 use crate::job::JobKind;
 use crate::peer::wire::PeerMessage;
@@ -391,7 +392,7 @@ impl Repair {
         base::sometimes!(RepairedFromPeers);
         base::invariant!(I244, matches!(self.damage, Some((_, RepairStage::RemovingMarker))));
         self.damage = None;
-        host.groups.quarantined.clear();
+        host.groups.quarantined = QuarantinedLogs::default();
         discard::end_node_poll(host);
         out.push(Action::Note(Note::RepairFinished));
         if self.may_vote() {

@@ -116,6 +116,11 @@ impl ReadableLog {
         self.committed
     }
 
+    /// Returns the memory that the entries use, in bytes.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.entries.iter().map(|it| it.cost() as u64).sum()
+    }
+
     /// Returns the index of the last entry, and the ballot under which that entry was accepted.
     #[must_use]
     pub fn last(&self) -> Option<Place> {

@@ -12,7 +12,6 @@
 
 pub(crate) mod survivor;
 
-use crate::disk::stable::readable::ReadableLog;
 use crate::event::Served;
 use crate::peer::connectivity::Connectivity;
 use crate::peer::heartbeat::Activity;
@@ -29,6 +28,7 @@ use metadata::keyspace::Keyspace;
 use metadata::state::Metadata;
 use metadata::users::Users;
 use model::machine::rebuild::RebuildState;
+use survivor::QuarantinedLogs;
 
 /// The replicas of a lane.
 #[derive(Debug, Default)]
@@ -51,10 +51,7 @@ pub(crate) struct Groups {
     /// The highest index of each group that this process has served to clients from a source other
     /// than a current local replica.
     shown: BTreeMap<GroupId, Index>,
-    /// The quarantined entries that follow each shard's checkpoint. They are kept until the repair
-    /// finishes, and are only used to recover a shard that has lost its quorum. They use as much
-    /// memory as they would in an intact log.
-    pub(crate) quarantined: BTreeMap<GroupId, Vec<ReadableLog>>,
+    pub(crate) quarantined: QuarantinedLogs,
 }
 
 /// A map from group ID to replica, stored as two sorted vectors. Every message requires a lookup,
@@ -340,7 +337,7 @@ impl Groups {
     pub(crate) fn remove(&mut self, group: GroupId) -> Option<Replica> {
         self.unschedule(group);
         self.quiescent.remove(&group);
-        self.quarantined.remove(&group);
+        self.quarantined.remove(group);
         self.all.remove(group)
     }
 

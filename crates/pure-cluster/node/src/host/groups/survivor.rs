@@ -5,16 +5,71 @@
 //! quorum, there is no leader to resend the newer entries, and the quarantined log may hold the
 //! only copy of them.
 
-use crate::disk::stable::readable::{election_rank, usable_slots};
+use crate::disk::stable::readable::{ReadableLog, election_rank, usable_slots};
 use crate::host::groups::Groups;
 use crate::replica::Replica;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use base::Index;
+use base::{GroupId, Index};
 use consensus::contract::Write;
 use consensus::entry::{Entry, Place};
 use model::machine::entry::is_conclusion;
 use model::machine::rebuild::ShardPhase;
+
+/// The quarantined entries that follow each shard's checkpoint. They are kept until the repair
+/// finishes, and are only used to recover a shard that has lost its quorum.
+#[derive(Debug)]
+pub(crate) enum QuarantinedLogs {
+    /// Each shard's logs, and the memory that they use.
+    Loaded(BTreeMap<GroupId, (Vec<ReadableLog>, u64)>),
+    /// The entries are only on disk, so it is unknown what this node could contribute to a recovery.
+    TooLarge,
+}
+
+impl Default for QuarantinedLogs {
+    fn default() -> Self {
+        Self::Loaded(BTreeMap::new())
+    }
+}
+
+impl QuarantinedLogs {
+    /// Keeps the quarantined logs of all groups except the metadata group and `default`.
+    pub(crate) fn of_shards(all: BTreeMap<GroupId, Vec<ReadableLog>>) -> Self {
+        let shards = all.into_iter().filter(|(group, _)| *group > GroupId::DEFAULT);
+        let quarantined = shards.map(|(group, mut logs)| {
+            logs.retain(|it| it.is_quarantined);
+            let bytes = logs.iter().map(ReadableLog::bytes).sum();
+            (group, (logs, bytes))
+        });
+        Self::Loaded(quarantined.collect())
+    }
+
+    fn of(&self, group: GroupId) -> &[ReadableLog] {
+        match self {
+            Self::Loaded(all) => all.get(&group).map_or(&[], |(logs, _)| logs),
+            Self::TooLarge => &[],
+        }
+    }
+
+    pub(super) fn remove(&mut self, group: GroupId) {
+        if let Self::Loaded(all) = self {
+            all.remove(&group);
+        }
+    }
+
+    /// Returns the memory that the entries use, in bytes.
+    pub(crate) fn bytes(&self) -> u64 {
+        match self {
+            Self::Loaded(all) => all.values().map(|(_, bytes)| bytes).sum(),
+            Self::TooLarge => 0,
+        }
+    }
+
+    /// Returns true if a recovery from this replica could miss entries that are on its disk.
+    pub(crate) fn may_have_unread_entries(&self, replica: &Replica) -> bool {
+        matches!(self, Self::TooLarge) && replica.awaits_repair()
+    }
+}
 
 /// The entries that a recovery would apply to the state of a replica.
 #[derive(Debug)]
@@ -42,7 +97,7 @@ impl<'a> SurvivingLog<'a> {
         let rank = election_rank(protocol, base, entries.iter().copied(), replica.log.vote());
         let committed = replica.log.protocol().status().commit.clamp(base.index, rank.index);
         let mut best = Self { entries, committed, rank, is_quarantined: false };
-        for log in groups.quarantined.get(&replica.log.sender.group).into_iter().flatten() {
+        for log in groups.quarantined.of(replica.log.sender.group) {
             if let Some(it) = log.continuation(protocol, base).filter(|it| it.rank > best.rank) {
                 let entries = it.entries.iter().collect();
                 best =

@@ -20,6 +20,7 @@ use crate::disk::restore::Restored;
 use crate::disk::stable::readable::{ReadableLog, readable_logs};
 use crate::disk::stable::{EntryFault, base_of, with_log};
 use crate::event::Peer;
+use crate::host::groups::survivor::QuarantinedLogs;
 use crate::replica::log::state::{LogState, RetainedVote};
 use crate::state::describe_group;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -36,7 +37,7 @@ use journal::identity::NON_VOTING_FILE;
 use journal::keyring::Keyring;
 use journal::quarantine;
 use journal::record::Owner;
-use journal::recover::fragments::read_fragments;
+use journal::recover::fragments::{LogFragment, read_fragments, read_quarantined};
 use journal::recover::overflow::MemoryLimit;
 use journal::recover::{RecoverError, Recovered, recover_within};
 use journal::wal::Options;
@@ -132,46 +133,38 @@ impl LogOpener<'_> {
         owner: Owner,
         states: &BTreeMap<GroupId, Restored>,
     ) -> Result<(GroupLogs, Vec<String>), BootError> {
-        let checkpointed =
-            states.iter().map(|(group, it)| (*group, it.checkpoint_index())).collect();
-        let found =
-            read_fragments(disk, &self.options(owner), &checkpointed).map_err(BootError::Disk)?;
-        let logs = readable_logs(found.fragments).map_err(|(group, it)| BootError::Log {
-            group,
-            index: it.index,
-            why: it.why,
-            damaged: Vec::new(),
-        })?;
-        Ok((logs, found.ignored))
+        let found = read_fragments(disk, &self.options(owner), &checkpoint_indexes(states))
+            .map_err(BootError::Disk)?;
+        Ok((group_logs(found.fragments)?, found.ignored))
     }
 
     /// Returns the shard entries in the quarantined log if the node is under repair, because
     /// `recover shards` may need them.
     ///
-    /// A repair from peers does not need these entries, so an unreadable quarantined file must not
-    /// prevent the node from starting.
+    /// A repair from peers does not need these entries, so neither an unreadable quarantined file
+    /// nor more than `bytes_max` of them may prevent the node from starting.
     pub(super) fn quarantined_shards(
         self,
         disk: &mut dyn Disk,
         log: &mut OpenedLog,
         states: &BTreeMap<GroupId, Restored>,
-    ) -> Result<GroupLogs, BootError> {
+        bytes_max: u64,
+    ) -> Result<QuarantinedLogs, BootError> {
         if log.repairing.is_none() {
-            return Ok(GroupLogs::new());
+            return Ok(QuarantinedLogs::default());
         }
-        let mut all = match self.readable_logs(disk, log.owner, states) {
-            Ok((all, _)) => all,
-            Err(BootError::Disk(why)) => {
-                log.skipped.push(format!("failed to read the quarantined log: {why}"));
-                GroupLogs::new()
+        let options = self.options(log.owner);
+        match read_quarantined(disk, &options, &checkpoint_indexes(states), bytes_max) {
+            Ok(Some(found)) => Ok(QuarantinedLogs::of_shards(group_logs(found.fragments)?)),
+            Ok(None) => {
+                log.skipped.push("the quarantined log does not fit in memory".into());
+                Ok(QuarantinedLogs::TooLarge)
             }
-            Err(why) => return Err(why),
-        };
-        all.retain(|group, logs| {
-            logs.retain(|it| it.is_quarantined);
-            *group > GroupId::DEFAULT && !logs.is_empty()
-        });
-        Ok(all)
+            Err(why) => {
+                log.skipped.push(format!("failed to read the quarantined log: {why}"));
+                Ok(QuarantinedLogs::default())
+            }
+        }
     }
 
     pub(super) fn options(self, owner: Owner) -> Options {
@@ -327,6 +320,19 @@ impl LogOpener<'_> {
         }
         Ok((found.map_err(BootError::Recover)?, owner))
     }
+}
+
+fn checkpoint_indexes(states: &BTreeMap<GroupId, Restored>) -> BTreeMap<GroupId, Index> {
+    states.iter().map(|(group, it)| (*group, it.checkpoint_index())).collect()
+}
+
+fn group_logs(fragments: Vec<LogFragment>) -> Result<GroupLogs, BootError> {
+    readable_logs(fragments).map_err(|(group, it)| BootError::Log {
+        group,
+        index: it.index,
+        why: it.why,
+        damaged: Vec::new(),
+    })
 }
 
 /// The relationship between a group's log and its checkpoint. See

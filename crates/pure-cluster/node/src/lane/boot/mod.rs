@@ -112,6 +112,9 @@ pub fn name_in(identity: &Bytes) -> Option<String> {
 /// The name of the marker file that prevents a node with a new data directory from voting.
 pub const NON_VOTING_FILE: &str = identity::NON_VOTING_FILE;
 
+/// The memory that the entries of a quarantined log may use on any node, in bytes.
+const QUARANTINE_BYTES_MIN: u64 = 1 << 20;
+
 /// The startup options of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BootOptions {
@@ -262,7 +265,8 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     let opener = LogOpener { keys: &keys, protocol, segment_bytes, must_exist, on_damage, limit };
     let (mut log, mut states) = load(disk, opener, owner, options.large_value_bytes)?;
     let owner = log.owner;
-    let quarantined = opener.quarantined_shards(disk, &mut log, &states)?;
+    let quarantined =
+        opener.quarantined_shards(disk, &mut log, &states, quarantine_limit(options, &states))?;
     let non_voting = if known.is_none() && bootstrap.members.len() > 1 {
         identity::mark_non_voting(disk, &owner).map_err(BootError::Identity)?;
         true
@@ -321,6 +325,12 @@ fn replay_limit(BootOptions { memory, .. }: &BootOptions) -> MemoryLimit {
     let bytes = base::mutant!(RestartLoadsWholeLog, memory.caches(u64::MAX), u64::MAX);
     // The metadata is applied by the lane, which first checks that it supports the cluster version.
     MemoryLimit { bytes, exempt: [GroupId::METADATA].into() }
+}
+
+/// Returns the limit for the entries of a quarantined log. They displace the caches.
+fn quarantine_limit(options: &BootOptions, states: &BTreeMap<GroupId, Restored>) -> u64 {
+    let stored = states.values().map(|it| it.machine.size().small).sum();
+    (options.memory.caches(stored) + options.memory.reads()).max(QUARANTINE_BYTES_MIN)
 }
 
 /// Restores the checkpoints and opens the log.

@@ -2,8 +2,8 @@
 """Reports the peak memory of three members under sustained writes, beside their limit.
 
 The members take writes to a sharded keyspace, optionally while one of them is down. Then the absent
-member catches up, and finally all three are killed and restarted. The exit code is 1 if a member
-exceeded its limit, a write failed or the cluster did not recover. See README.md.
+member catches up while the writes continue, and finally all three are killed and restarted. The exit
+code is 1 if a member exceeded its limit, a write failed or the cluster did not recover. See README.md.
 """
 
 import argparse
@@ -15,12 +15,13 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 MIB = 1 << 20
 MEMBERS = ("n1", "n2", "n3")
 VALUE_BYTES = 1000
+LOAD = ("--keyspace=s", "-w", "json", "bench", "put", f"--val-size={VALUE_BYTES}", "--clients=256")
 
 
 def free_port() -> int:
@@ -36,14 +37,15 @@ def anonymous_bytes(pid: int) -> int:
 
 
 class Cluster:
-    """Three members on loopback. One that exceeds the limit is killed, as in a container."""
+    """Members on loopback. One that exceeds the limit is killed, as in a container."""
 
-    def __init__(self, binary: str, folder: Path, limit: int, protocol: str) -> None:
-        self.binary, self.folder, self.limit, self.protocol = binary, folder, limit, protocol
-        self.clients = {it: f"http://127.0.0.1:{free_port()}" for it in MEMBERS}
-        self.peers = {it: f"http://127.0.0.1:{free_port()}" for it in MEMBERS}
+    def __init__(self, binary: str, folder: Path, limit: int, members: Sequence[str]) -> None:
+        self.binary, self.folder, self.limit = binary, folder, limit
+        self.flags: dict[str, str] = {}
+        self.clients = {it: f"http://127.0.0.1:{free_port()}" for it in members}
+        self.peers = {it: f"http://127.0.0.1:{free_port()}" for it in members}
         self.running: dict[str, subprocess.Popen[bytes]] = {}
-        self.peaks = dict.fromkeys(MEMBERS, 0)
+        self.peaks = dict.fromkeys(members, 0)
         self.lock = threading.Lock()
         threading.Thread(target=self.monitor, daemon=True).start()
 
@@ -66,7 +68,7 @@ class Cluster:
             "initial-advertise-peer-urls": self.peers[name],
             "initial-cluster": ",".join(f"{it}={url}" for it, url in self.peers.items()),
             "memory-limit": self.limit,
-            "protocol": self.protocol,
+            **self.flags,
         }
         command = [binary, "server", *(f"--{flag}={value}" for flag, value in flags.items())]
         with (self.folder / f"{name}.log").open("ab") as log, self.lock:
@@ -78,10 +80,12 @@ class Cluster:
         process.kill()
         process.wait()
 
-    def run(self, *words: str) -> subprocess.CompletedProcess[str]:
+    def command(self, *words: str) -> list[str]:
         endpoints = ",".join(self.clients[it] for it in self.running)
-        command = [self.binary, "--endpoints", endpoints, *words]
-        return subprocess.run(command, capture_output=True, text=True, check=False)
+        return [self.binary, "--endpoints", endpoints, *words]
+
+    def run(self, *words: str) -> subprocess.CompletedProcess[str]:
+        return subprocess.run(self.command(*words), capture_output=True, text=True, check=False)
 
     def is_healthy(self) -> bool:
         status = self.run("status", "-w", "json").stdout
@@ -104,16 +108,15 @@ class Cluster:
         seconds = time.monotonic() - began
         verdict = "" if is_ok else " FAILED"
         print(f"{phase}: {seconds:.0f} s, peaks of {peaks} MiB, limit {self.limit // MIB}{verdict}")
-        self.peaks = dict.fromkeys(MEMBERS, 0)
+        self.peaks = dict.fromkeys(self.peers, 0)
         return is_ok
 
 
 def write(cluster: Cluster, megabytes: int) -> tuple[int, int]:
     """Writes until the amount is reached. Returns the megabytes written and the failed writes."""
     written = failed = 0
-    load = ["bench", "put", f"--val-size={VALUE_BYTES}", "--clients=256", "--seconds=5"]
     while written < megabytes * 1_000_000 and cluster.is_within_limit():
-        done = cluster.run("--keyspace=s", "-w", "json", *load)
+        done = cluster.run(*LOAD, "--seconds=5")
         if not done.stdout:
             print(done.stderr, file=sys.stderr)
             return written // 1_000_000, failed + 1
@@ -140,9 +143,11 @@ def measure(cluster: Cluster, args: argparse.Namespace) -> bool:
         # Only the restart from what the other binary has left behind is being judged.
         is_ok = True
     elif args.member_down:
-        began = time.monotonic()
-        cluster.start("n3", cluster.binary)
-        is_ok &= cluster.report("catch-up", began, cluster.wait(cluster.is_healthy))
+        with subprocess.Popen(cluster.command(*LOAD, "--seconds=600")) as load:
+            began = time.monotonic()
+            cluster.start("n3", cluster.binary)
+            is_ok &= cluster.report("catch-up", began, cluster.wait(cluster.is_healthy))
+            load.kill()
 
     for name in list(cluster.running):
         cluster.kill(name)
@@ -164,7 +169,8 @@ def main() -> int:
     parser.add_argument("--written-by", metavar="BINARY", help="the binary until the restart")
     args = parser.parse_args()
     folder = Path(tempfile.mkdtemp(prefix="trimaran-memory-"))
-    cluster = Cluster(args.binary, folder, args.limit * MIB, args.protocol)
+    cluster = Cluster(args.binary, folder, args.limit * MIB, MEMBERS)
+    cluster.flags["protocol"] = args.protocol
     try:
         is_ok = measure(cluster, args)
     finally:

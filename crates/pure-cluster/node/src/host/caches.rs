@@ -13,7 +13,7 @@
 
 use super::ReplicaHost;
 use crate::replica::Replica;
-use crate::state::memory::Charge;
+use crate::state::memory::{Charge, quarantine_bytes_max};
 use alloc::vec::Vec;
 use base::limits::{SPARE_BYTES_MAX, WATCH_BACKLOG_BYTES_MAX};
 use base::{GroupId, Time};
@@ -23,12 +23,14 @@ use core::cmp::Reverse;
 ///
 /// Called once per heartbeat interval, before the replicas tick, and sooner if the logs grow fast.
 pub(crate) fn trim_caches(host: &mut ReplicaHost, now: Time, other_bytes: u64) {
-    let ReplicaHost { memory, requests, disk, .. } = host;
+    let ReplicaHost { memory, requests, disk, groups, .. } = host;
+    let quarantined =
+        groups.quarantined.limit(quarantine_bytes_max(memory.shares(), memory.total().stored));
     memory.on_trimmed();
     requests.bytes_max = memory.request_bytes_max();
     let requests = requests.pending().1 as u64;
-    let available =
-        memory.cache_bytes_max(other_bytes + requests + disk.values.bytes_beside_cache());
+    let available = memory
+        .cache_bytes_max(other_bytes + requests + quarantined + disk.values.bytes_beside_cache());
     // Entries are copied into frames when they are sent, so leave as much again for those.
     let log_bytes =
         trim_logs(host, now, base::mutant!(LogsIgnoreMemoryLimit, available / 2, u64::MAX));

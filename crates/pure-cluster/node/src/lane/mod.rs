@@ -373,7 +373,6 @@ impl Lane {
 
     fn trim_caches(&mut self, now: Time) {
         let other_bytes = self.clients.bytes()
-            + self.host.groups.quarantined.bytes()
             + self.watches.relayed_bytes()
             + self.router.remote.part_bytes() as u64;
         trim_caches(&mut self.host, now, other_bytes);

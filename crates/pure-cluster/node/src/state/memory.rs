@@ -20,6 +20,15 @@ use base::GroupId;
 use base::limits::{ENTRY_BYTES_MAX, REQUEST_BYTES_IN_FLIGHT_MAX, WATCH_BATCH_BYTES_MAX};
 use base::memory::MemoryShares;
 
+/// The memory that the entries of a quarantined log may use on any node, in bytes.
+const QUARANTINE_BYTES_MIN: u64 = 1 << 20;
+
+/// Returns the limit for the entries of a quarantined log, on a node that holds `stored` bytes of
+/// data. They displace the caches.
+pub(crate) fn quarantine_bytes_max(shares: MemoryShares, stored: u64) -> u64 {
+    (shares.caches(stored) + shares.reads()).max(QUARANTINE_BYTES_MIN)
+}
+
 /// The memory that a replica, a keyspace or the whole node uses, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(crate) struct Usage {
@@ -81,6 +90,12 @@ const fn is_within_threshold(own: u64, bytes: u64, factor: u64, free: u64) -> bo
     own == 0 || own + bytes <= free.saturating_mul(factor)
 }
 
+/// Returns true if more than an eighth of `limit` is free. A shard may only bypass its keyspace's
+/// threshold in that case, so that many shards together leave something for other keyspaces.
+const fn is_outside_reserve(used: u64, limit: u64) -> bool {
+    limit.saturating_sub(used) > limit / 8
+}
+
 impl MemoryAccount {
     pub(crate) fn new(shares: MemoryShares) -> Self {
         Self {
@@ -129,16 +144,26 @@ impl MemoryAccount {
         bytes: u64,
         adds_data: bool,
     ) -> bool {
+        self.maybe_add_write(charge, bytes, self.write_window(adds_data), 1)
+    }
+
+    fn write_window(&self, adds_data: bool) -> u64 {
         let free_data = self.shares.data.filter(|_| adds_data);
         let free_data = free_data.map_or(u64::MAX, |most| most.saturating_sub(self.total.stored));
-        self.maybe_add_write(charge, bytes, self.shares.writes().min(free_data / 2), 1)
+        self.shares.writes().min(free_data / 2)
     }
 
     /// Charges for a client's write to a shard whose window is full of other nodes' writes, and
-    /// returns true unless the node has no memory left for writes at all. Those nodes may have
-    /// larger windows, and must not starve this node's clients.
-    pub(crate) fn maybe_start_lone_write(&mut self, charge: &mut Charge, bytes: u64) -> bool {
-        let fits = charge.usage.in_flight > 0 && self.total.in_flight < 2 * self.shares.writes();
+    /// returns true unless only the reserve is left. Those nodes may have larger windows, and must
+    /// not starve this node's clients.
+    pub(crate) fn maybe_start_lone_write(
+        &mut self,
+        charge: &mut Charge,
+        bytes: u64,
+        adds_data: bool,
+    ) -> bool {
+        let fits = charge.usage.in_flight > 0
+            && is_outside_reserve(self.total.in_flight, 2 * self.write_window(adds_data));
         if fits {
             self.update(
                 charge,
@@ -164,7 +189,8 @@ impl MemoryAccount {
         let free = limit.saturating_sub(self.total.in_flight);
         let own = self.of_keyspace(charge).in_flight;
         // A shard that cannot commit must not stop the other shards of its keyspace.
-        let is_first = charge.usage.in_flight == 0 && free > limit / 8;
+        let is_first =
+            charge.usage.in_flight == 0 && is_outside_reserve(self.total.in_flight, limit);
         let fits = is_first || is_within_threshold(own, bytes, factor, free);
         if base::mutant!(WritesNeverThrottled, fits, true) {
             self.update(
@@ -180,9 +206,10 @@ impl MemoryAccount {
     /// are no reason to do so, because they may need later entries in order to commit.
     pub(crate) fn can_accept_entries(&self, charge: &Charge, bytes: u64) -> bool {
         let own = self.of_keyspace(charge);
-        let free = (2 * self.shares.writes()).saturating_sub(self.total.queued);
+        let limit = 2 * self.shares.writes();
+        let free = limit.saturating_sub(self.total.queued);
         // A shard that cannot apply its entries must not stop the other shards of its keyspace.
-        let is_first = charge.usage.queued == 0 && free > 0;
+        let is_first = charge.usage.queued == 0 && is_outside_reserve(self.total.queued, limit);
         is_first || is_within_threshold(own.queued, bytes, 3, free)
     }
 
@@ -314,7 +341,25 @@ mod tests {
         let mut charge = Charge::new(GroupId(2));
         while account.maybe_accept_write(&mut charge, 10) {}
         assert!(!account.maybe_start_write(&mut charge, 10, true));
-        assert!(account.maybe_start_lone_write(&mut charge, 10));
+        assert!(account.maybe_start_lone_write(&mut charge, 10, true));
+    }
+
+    #[test]
+    fn the_first_writes_of_many_shards_leave_memory_for_other_keyspaces() {
+        let mut account = MemoryAccount::new(SHARES);
+        for shard in &mut [Charge::new(GroupId(2)); 500] {
+            account.maybe_accept_write(shard, 10);
+            (0..10).for_each(|_| _ = account.maybe_start_lone_write(shard, 10, true));
+            if account.can_accept_entries(shard, 10) {
+                account.on_entries_accepted(shard, 10);
+            }
+        }
+        let mut other = Charge::new(GroupId(900));
+        for _ in 0..10 {
+            assert!(account.maybe_accept_write(&mut other, 10));
+            assert!(account.can_accept_entries(&other, 10));
+            account.on_entries_accepted(&mut other, 10);
+        }
     }
 
     #[test]

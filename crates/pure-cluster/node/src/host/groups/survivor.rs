@@ -57,12 +57,15 @@ impl QuarantinedLogs {
         }
     }
 
-    /// Returns the memory that the entries use, in bytes.
-    pub(crate) fn bytes(&self) -> u64 {
-        match self {
-            Self::Loaded(all) => all.values().map(|(_, bytes)| bytes).sum(),
-            Self::TooLarge => 0,
+    /// Releases the entries if they exceed `bytes_max`, and returns the memory that they still use.
+    pub(crate) fn limit(&mut self, bytes_max: u64) -> u64 {
+        let Self::Loaded(all) = self else { return 0 };
+        let bytes = all.values().map(|(_, bytes)| bytes).sum();
+        if bytes <= bytes_max {
+            return bytes;
         }
+        *self = Self::TooLarge;
+        0
     }
 
     /// Returns true if a recovery from this replica could miss entries that are on its disk.

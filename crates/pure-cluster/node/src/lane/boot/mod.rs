@@ -59,6 +59,7 @@ use crate::lane::Lane;
 use crate::peer::addresses::{self, Peers};
 use crate::replica::Limits;
 use crate::replica::log::state::RetainedVote;
+use crate::state::memory::quarantine_bytes_max;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -111,9 +112,6 @@ pub fn name_in(identity: &Bytes) -> Option<String> {
 
 /// The name of the marker file that prevents a node with a new data directory from voting.
 pub const NON_VOTING_FILE: &str = identity::NON_VOTING_FILE;
-
-/// The memory that the entries of a quarantined log may use on any node, in bytes.
-const QUARANTINE_BYTES_MIN: u64 = 1 << 20;
 
 /// The startup options of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -327,10 +325,9 @@ fn replay_limit(BootOptions { memory, .. }: &BootOptions) -> MemoryLimit {
     MemoryLimit { bytes, exempt: [GroupId::METADATA].into() }
 }
 
-/// Returns the limit for the entries of a quarantined log. They displace the caches.
 fn quarantine_limit(options: &BootOptions, states: &BTreeMap<GroupId, Restored>) -> u64 {
     let stored = states.values().map(|it| it.machine.size().small).sum();
-    (options.memory.caches(stored) + options.memory.reads()).max(QUARANTINE_BYTES_MIN)
+    quarantine_bytes_max(options.memory, stored)
 }
 
 /// Restores the checkpoints and opens the log.

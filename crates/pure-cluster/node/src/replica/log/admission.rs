@@ -74,7 +74,8 @@ impl ReplicatedLog {
                 && turn.memory.can_accept_entries(&self.charge, batch.bytes)
         };
         self.dropped.take_if(|it| it.lead != self.lead || fits(it));
-        if self.dropped.is_some() {
+        // A replica without a leader may be a candidate that is collecting entries from the voters.
+        if self.dropped.is_some() && self.lead.leader.is_some() {
             return false;
         }
         let entries = message.replicated_entries();

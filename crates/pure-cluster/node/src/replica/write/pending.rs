@@ -421,8 +421,8 @@ impl Writes {
     }
 
     fn give_up(&mut self, gone: impl Fn(&Forwarded) -> bool, outcomes: &mut Vec<WriteOutcome>) {
-        let Self { forwarded, parked, .. } = self;
-        forwarded.retain(|_, it| {
+        let mut parked = core::mem::take(&mut self.parked);
+        self.retain_forwarded(|it| {
             let gone = gone(it);
             if gone {
                 sometimes!(OutcomeUnknown);
@@ -432,6 +432,7 @@ impl Writes {
             }
             !gone
         });
+        self.parked = parked;
         self.unknown_until = self.forwarded.values().filter_map(|it| it.until).min();
         self.forget_recent();
     }
@@ -595,6 +596,7 @@ mod tests {
                 let late = writes.on_forwarded(LEADER, id, None, Index(0), LEAD);
                 assert_eq!(late.is_none(), !outcomes.is_empty());
                 assert!(!writes.any_parked());
+                assert_eq!(writes.forwarded_bytes(), 0);
                 outcomes
             };
         let same: &[&[u8]] = &[b"put", b""];

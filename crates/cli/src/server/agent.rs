@@ -229,6 +229,7 @@ impl Process {
         let resolver = Arc::new(Resolver::new(
             self.agent.dns_source(),
             Freshness { usual: DNS_REUSE, stale_max: self.options.dns_max_stale() },
+            upstream.memory_bytes / 4,
             self.options.settings.clone().into(),
             dns_metrics.clone(),
             || Workers::new(Handle::current(), 1),

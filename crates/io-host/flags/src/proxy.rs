@@ -44,9 +44,13 @@ pub struct ProxyArgs {
     /// two-choices or nearest [default: two-choices, applied to weak reads only]
     #[arg(long, value_name = "POLICY")]
     policy: Option<Policy>,
+    /// Memory available to the proxy, of which clients may use half [default: the cgroup's limit,
+    /// or the machine's memory]
+    #[arg(long, value_name = "SIZE", value_parser = memory_size)]
+    memory_limit: Option<u64>,
     /// Memory limit for buffered client messages; a single connection can use up to a fifth of it
-    /// [default: 1GiB]
-    #[arg(long, value_name = "SIZE", value_parser = buffer_size)]
+    /// [default: half of the memory limit]
+    #[arg(long, value_name = "SIZE", value_parser = memory_size)]
     buffer_bytes: Option<u64>,
     /// Allow listening on a non-loopback address without verifying client certificates
     #[arg(long)]
@@ -58,7 +62,7 @@ pub struct ProxyArgs {
     tls: TlsArgs,
 }
 
-fn buffer_size(text: &str) -> Result<u64, String> {
+fn memory_size(text: &str) -> Result<u64, String> {
     let bytes = crate::value::size(text)?;
     if (16 << 20..1 << 40).contains(&bytes) {
         Ok(bytes)
@@ -169,6 +173,7 @@ impl TlsArgs {
         }
         let contexts = config.client_tls.iter().chain(&config.upstream_tls);
         tls::check_revocation_lists(contexts).map_err(|why| why.to_string())?;
+        config.limit_memory(config::memory::limit());
         let files = raise_file_limit().saturating_sub(FILES_RESERVED);
         config.connections_max =
             config.connections_max.min(usize::try_from(files).unwrap_or(usize::MAX));
@@ -179,7 +184,10 @@ impl TlsArgs {
 impl ProxyArgs {
     /// Loads the certificates and builds the proxy configuration.
     pub fn config(&self) -> Result<Config, String> {
-        let config = self.tls.config(&self.endpoints, Rules::default(), Rules::default())?;
+        let mut config = self.tls.config(&self.endpoints, Rules::default(), Rules::default())?;
+        if self.memory_limit.is_some() {
+            config.limit_memory(self.memory_limit);
+        }
         let buffer_bytes = self.buffer_bytes.and_then(|it| usize::try_from(it).ok());
         Ok(Config {
             keyspace: self.keyspace.clone(),

@@ -2,8 +2,18 @@
 
 use std::time::Duration;
 
-/// The default memory budget for all messages buffered in the proxy.
-pub(crate) const BUFFER_BYTES: usize = 1 << 30;
+/// The memory for clients if the process's memory limit is unknown, and the least that a proxy
+/// uses, however low that limit is.
+pub(crate) const MEMORY_BYTES_UNLIMITED: usize = 2 << 30;
+pub(crate) const MEMORY_BYTES_MIN: usize = 16 << 20;
+
+/// The memory of an idle connection, including its task and the buffers of its protocol library.
+/// A TLS session takes `TLS_BYTES` more.
+pub(crate) const CONNECTION_BYTES: usize = 44 << 10;
+pub(crate) const TLS_BYTES: usize = 16 << 10;
+
+/// Reading from a connection pauses while its unprocessed frames take up this much memory.
+pub(crate) const BACKLOG_BYTES_MAX: usize = 1 << 20;
 
 /// The default maximum number of client connections.
 pub(crate) const CONNECTIONS_MAX: usize = 16_384;
@@ -12,9 +22,8 @@ pub(crate) const CONNECTIONS_MAX: usize = 16_384;
 pub(crate) const CALL_BYTES: usize = 8 << 10;
 pub(crate) const WATCH_BYTES: usize = 8 << 10;
 
-/// The memory that each connection may use outside the budget, so that it can always make a few
-/// small calls.
-pub(crate) const ALLOWANCE_BYTES: usize = 32 << 10;
+/// The memory that each connection pays for in advance, so that it can always make a small call.
+pub(crate) const ALLOWANCE_BYTES: usize = 16 << 10;
 
 /// The largest request size that a server can be configured to accept. Members enforce their own,
 /// possibly lower, limits.
@@ -26,9 +35,6 @@ pub(crate) const STALLED_BYTES_MAX: usize = 8 << 20;
 /// The maximum size of a client's headers. It is below the server's limit, because the proxy adds
 /// headers of its own.
 pub(crate) const HEADER_LIST_BYTES_MAX: u32 = 14 << 10;
-
-/// The maximum number of concurrent calls on a client connection.
-pub(crate) const CLIENT_STREAMS_MAX: u32 = 16_384;
 
 /// The maximum number of concurrent calls on a connection to a member. Additional calls open
 /// another connection.

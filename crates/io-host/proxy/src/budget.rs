@@ -1,7 +1,8 @@
 //! Shares memory and connections fairly among clients, using the same `ingress` budgets as the
 //! server (docs/design/resources.md).
 
-use ingress::budget::{Budget, Limit, Meter, Owner, Pool};
+use crate::config::Config;
+use ingress::budget::{Budget, Capacity, Lifetime, Limit, Meter, Owner, Pool};
 use proto::cause::Cause;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use std::sync::atomic::AtomicUsize;
 use tonic::Status;
 
 /// The error message for a charge that exceeds an account's share of the budget.
-pub(crate) const OVER_BUDGET: &str = "trimaran proxy: this connection or its address has used up its share of --buffer-bytes; \
+pub(crate) const OVER_BUDGET: &str = "trimaran proxy: this connection or its address has used up its share of the proxy's memory; \
      read the pending responses or send fewer concurrent requests";
 
 /// The resources charged to one connection.
@@ -33,6 +34,20 @@ impl Owner for Progress {
     fn over_budget() -> Status {
         Cause::OverBudget.status(tonic::Code::ResourceExhausted, OVER_BUDGET)
     }
+}
+
+/// The error message for a call on a connection that the proxy has no memory for.
+pub(crate) const TOO_MANY_CONNECTIONS: &str =
+    "trimaran proxy: too many connections for the memory limit; retry later";
+
+/// Creates the budgets for connections and for messages, which share the clients' memory. A single
+/// connection can use at most one fifth of the budget for messages.
+pub(crate) fn memory(config: &Config) -> (Arc<Budget>, Arc<Budget>) {
+    let capacity = Capacity::new(config.memory_bytes);
+    let total = config.buffer_bytes.min(config.memory_bytes);
+    let budget = |lifetime, limit| Budget::within(&capacity, lifetime, limit, Meter::default());
+    let messages = Limit { total, connection: total / 5 };
+    (budget(Lifetime::Standing, Limit::NONE), budget(Lifetime::Transient, messages))
 }
 
 /// Creates a budget in which a single connection can use at most one fifth of `total`.

@@ -1,6 +1,6 @@
 //! Defines the proxy's settings.
 
-use crate::bounds::{BUFFER_BYTES, CONNECTIONS_MAX};
+use crate::bounds::{CONNECTIONS_MAX, MEMORY_BYTES_MIN, MEMORY_BYTES_UNLIMITED};
 use client::{Consistency, Policy};
 use std::sync::Arc;
 use tls::Security;
@@ -22,7 +22,9 @@ pub struct Config {
     /// The load-balancing policy for all key-value calls. If `None`, only weak reads are balanced,
     /// using the default policy.
     pub policy: Option<Policy>,
-    /// The memory budget for the messages of all clients, in bytes.
+    /// The memory for all clients, in bytes. It covers their connections and their messages.
+    pub memory_bytes: usize,
+    /// The most that messages may take of [`Self::memory_bytes`].
     pub buffer_bytes: usize,
     /// The maximum number of client connections.
     pub connections_max: usize,
@@ -56,8 +58,17 @@ impl Config {
             keyspace: None,
             consistency: Consistency::LINEARIZABLE,
             policy: None,
-            buffer_bytes: BUFFER_BYTES,
+            memory_bytes: MEMORY_BYTES_UNLIMITED,
+            buffer_bytes: usize::MAX,
             connections_max: CONNECTIONS_MAX,
         }
+    }
+
+    /// Gives clients half of the process's memory limit, if that is known. The other half is for
+    /// the process itself, the connections to members, an agent's state, and the allocator's
+    /// overhead.
+    pub fn limit_memory(&mut self, limit: Option<u64>) {
+        let half = limit.and_then(|limit| usize::try_from(limit / 2).ok());
+        self.memory_bytes = half.unwrap_or(MEMORY_BYTES_UNLIMITED).max(MEMORY_BYTES_MIN);
     }
 }

@@ -1,10 +1,13 @@
 //! Wraps a socket for use by the HTTP libraries. On client connections, it replays the bytes that
-//! were read to detect the protocol, and rewrites `:authority`.
+//! were read to detect the protocol, rewrites `:authority`, and paces reads.
 
-use ingress::authority::AuthorityRewriter;
+use crate::bounds::BACKLOG_BYTES_MAX;
+use ingress::http2::ReadPacer;
+use ingress::http2::authority::AuthorityRewriter;
 use ingress::sniff::{SniffedPrefix, WireProtocol};
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tls::{Peer, Security, Stream};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
@@ -18,6 +21,8 @@ pub(crate) struct Socket {
     start: SniffedPrefix,
     /// Set if the client uses HTTP/2.
     authority: Option<AuthorityRewriter>,
+    /// Only has an effect if `authority` is set, which counts the frames.
+    pub(crate) pacer: Arc<ReadPacer>,
 }
 
 impl Socket {
@@ -30,17 +35,24 @@ impl Socket {
         let mut start = SniffedPrefix::default();
         let protocol = start.read(&mut stream).await?;
         let authority = (protocol == WireProtocol::Http2).then(AuthorityRewriter::default);
-        Ok((Self { stream: Either::Left(stream), start, authority }, protocol))
+        Ok((
+            Self { stream: Either::Left(stream), start, authority, pacer: Arc::default() },
+            protocol,
+        ))
     }
 
     /// Wraps a connection to a member.
     pub(crate) fn dialed(stream: Stream) -> Self {
-        Self { stream: Either::Left(stream), start: SniffedPrefix::default(), authority: None }
+        Self::unchecked(Either::Left(stream))
     }
 
     /// Wraps an in-memory connection from the JSON gateway.
     pub(crate) fn in_memory(stream: DuplexStream) -> Self {
-        Self { stream: Either::Right(stream), start: SniffedPrefix::default(), authority: None }
+        Self::unchecked(Either::Right(stream))
+    }
+
+    fn unchecked(stream: Either<Stream, DuplexStream>) -> Self {
+        Self { stream, start: SniffedPrefix::default(), authority: None, pacer: Arc::default() }
     }
 
     /// Returns the peer's identity, if it presented a certificate.
@@ -65,6 +77,10 @@ impl AsyncRead for Socket {
             if self.authority.as_mut().is_some_and(|authority| authority.give(buffer)) {
                 break;
             }
+            // The connection wakes itself when reading can resume.
+            if self.pacer.maybe_pause(BACKLOG_BYTES_MAX) {
+                return Poll::Pending;
+            }
             if !self.start.give(buffer) {
                 ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
             }
@@ -74,6 +90,8 @@ impl AsyncRead for Socket {
             };
             let ready = authority.rewrite(read);
             buffer.set_filled(before + ready);
+            let seen = authority.take_seen();
+            self.pacer.on_read(seen);
         }
         Poll::Ready(Ok(()))
     }
@@ -87,11 +105,15 @@ impl AsyncWrite for Socket {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
+        let outcome = Pin::new(&mut self.stream).poll_write(context, bytes);
+        self.pacer.on_write(if let Poll::Ready(Ok(bytes)) = outcome { Some(bytes) } else { None });
+        outcome
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
+        let outcome = Pin::new(&mut self.stream).poll_flush(context);
+        self.pacer.on_write(outcome.is_ready().then_some(0));
+        outcome
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

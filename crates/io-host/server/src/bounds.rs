@@ -19,9 +19,25 @@ pub(crate) const LIST_ENTRIES_MAX: usize = 1 << 10;
 pub(crate) const CALL_BYTES: usize = REQUEST_BYTES_IN_FLIGHT_MAX / REQUESTS_MAX;
 
 /// Fixed overhead charged for each long-lived call, in addition to its message sizes.
-/// `STREAM_BYTES_MAX` is the total budget for such calls.
 pub(crate) const STREAM_BYTES: usize = 16 << 10;
-pub(crate) const STREAM_BYTES_MAX: usize = 3 << 30;
+
+/// The memory of an idle connection, including its task and the buffers of its protocol library.
+/// A TLS session takes `TLS_BYTES` more. A DNS connection buffers a response of up to 64 KiB.
+pub(crate) const HTTP2_CONNECTION_BYTES: usize = 32 << 10;
+pub(crate) const HTTP1_CONNECTION_BYTES: usize = 24 << 10;
+pub(crate) const ZOOKEEPER_CONNECTION_BYTES: usize = 12 << 10;
+pub(crate) const DNS_CONNECTION_BYTES: usize = 68 << 10;
+pub(crate) const TLS_BYTES: usize = 16 << 10;
+
+/// The output that an HTTP/2 connection's socket and TLS session can hold while the client is not
+/// reading.
+pub(crate) const BLOCKED_CONNECTION_BYTES: usize = 128 << 10;
+
+/// The memory of a connection that is waiting for its handshake to start.
+pub(crate) const WAITING_CONNECTION_BYTES: usize = 2 << 10;
+
+/// How much of each budget counts as free for administrators, whatever clients hold.
+pub(crate) const ADMINISTRATOR_BYTES: usize = 4 << 20;
 
 /// Limits for unauthenticated callers while authentication is enabled: the message size (enough for
 /// a login), the size of each budget per connection, and the size of each budget across all
@@ -33,14 +49,14 @@ pub(crate) const UNAUTHENTICATED_BYTES_MAX: usize = 8 << 20;
 /// How long a client may take to send a request or to read a small response.
 pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Maximum bytes of large responses that may be buffered, across all clients and per connection. A
-/// response that exceeds the limit is buffered only when no other response is.
+/// Maximum bytes of large responses that may be buffered, however much memory the node has, across
+/// all clients and per connection. A response that exceeds the limit is buffered only when no other
+/// response is.
 pub(crate) const RESPONSE_BYTES_MAX: usize = 512 << 20;
 pub(crate) const CONNECTION_RESPONSE_BYTES_MAX: usize = 16 << 20;
 
-/// Maximum bytes of requests and responses that the JSON gateway may hold or convert, across all
-/// clients.
-pub(crate) const GATEWAY_BYTES_MAX: usize = 1 << 30;
+/// Maximum bytes of audit log lines that may wait for the disk.
+pub(crate) const AUDIT_BYTES_MAX: usize = 32 << 20;
 
 /// Maximum number of concurrent responses that can be as large as a keyspace and cannot be built
 /// incrementally: sorted ranges, transactions with ranges, and deletes that return the deleted

@@ -11,6 +11,7 @@
 
 mod auth;
 mod bounds;
+mod client_memory;
 pub mod error;
 mod frontend;
 mod lane;

@@ -108,6 +108,12 @@ impl Reassembler {
         Ok(None)
     }
 
+    /// Returns the size of the incomplete frame, if its header has arrived.
+    #[must_use]
+    pub fn announced_bytes(&self, rules: Rules) -> Option<usize> {
+        rules.end(&self.partial).ok()?
+    }
+
     /// Returns the number of buffered bytes of the incomplete frame.
     #[must_use]
     pub fn partial_bytes(&self) -> usize {

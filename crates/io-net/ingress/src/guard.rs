@@ -8,8 +8,8 @@
 //!   sending `Origin`. Without TLS, a browser must therefore use an IP address, `localhost`, or a
 //!   name that the operator has configured. Other clients may use any name.
 
-use crate::authority::host_of;
 use crate::gateway::{self, ResponseBody};
+use crate::http2::authority::host_of;
 use http::header::{
     ACCEPT_LANGUAGE, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
     ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, ORIGIN, USER_AGENT, VARY,

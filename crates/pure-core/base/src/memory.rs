@@ -61,6 +61,13 @@ impl MemoryShares {
         limit.saturating_sub(FIXED_BYTES) / 5 * 2 / MIB * MIB
     }
 
+    /// Returns the memory for client connections, their calls and their unsent responses, on a node
+    /// that holds `stored` bytes of data.
+    #[must_use]
+    pub fn clients(self, stored: u64) -> u64 {
+        self.working / 8 * 3 + self.loan(stored)
+    }
+
     /// Returns the memory for writes on their way from the proposal to the state machine, including
     /// their copies in the WAL buffer and in the queues to and from peers.
     #[must_use]
@@ -99,8 +106,7 @@ mod tests {
             let shares = MemoryShares::of(Some(limit));
             let most = shares.data.unwrap();
             for stored in [0, most / 3, most] {
-                let clients = shares.working / 8 * 3 + shares.loan(stored);
-                let used = 2 * stored + clients + shares.caches(stored);
+                let used = 2 * stored + shares.clients(stored) + shares.caches(stored);
                 let used = used + shares.writes() + shares.reads();
                 assert!(used + shares.working / 4 <= limit, "{stored} of {limit}");
             }

@@ -30,6 +30,9 @@ const READ_TIMEOUT: Duration = Duration::from_millis(2500);
 const SLOTS_MAX: usize = 8192;
 const ROWS_MAX: usize = 256 << 10;
 const READS_MAX: usize = 64;
+/// The memory that the cache needs to reach the first two limits. With less, they shrink in
+/// proportion.
+pub const CACHE_BYTES_MAX: usize = 64 << 20;
 /// While reads are failing, the maximum number of queries without a stale result that may wait for
 /// a read.
 const WAITING_MAX: usize = 32;
@@ -56,6 +59,8 @@ pub(super) struct Cache {
     slots: Mutex<HashMap<Lookup, Arc<Slot>>>,
     /// An upper bound on the number of rows in `slots`.
     rows: AtomicUsize,
+    slots_max: usize,
+    rows_max: usize,
     reads: Semaphore,
     /// Whether the last read failed or is overdue.
     is_failing: AtomicBool,
@@ -117,13 +122,16 @@ impl Freshness {
 }
 
 impl Cache {
-    pub(super) fn new(source: Box<dyn Source>, freshness: Freshness) -> Self {
+    pub(super) fn new(source: Box<dyn Source>, freshness: Freshness, bytes: usize) -> Self {
+        let scaled = |most: usize| bytes.min(CACHE_BYTES_MAX).div_ceil(CACHE_BYTES_MAX / most);
         let reads = Semaphore::new(READS_MAX);
         Self {
             source,
             freshness,
             slots: Mutex::default(),
             rows: AtomicUsize::new(0),
+            slots_max: scaled(SLOTS_MAX),
+            rows_max: scaled(ROWS_MAX),
             reads,
             is_failing: AtomicBool::new(false),
             waiting: Semaphore::new(WAITING_MAX),
@@ -169,16 +177,16 @@ impl Cache {
     /// query an unlimited number of them.
     fn slot(&self, lookup: &Lookup) -> Arc<Slot> {
         let mut slots = self.slots.lock();
-        if self.rows.load(Relaxed) > ROWS_MAX {
+        if self.rows.load(Relaxed) > self.rows_max {
             self.rows.store(0, Relaxed);
             slots.clear();
         }
         if let Some(slot) = slots.get(lookup) {
             return Arc::clone(slot);
         }
-        if slots.len() >= SLOTS_MAX {
+        if slots.len() >= self.slots_max {
             slots.retain(|_, it| it.known.lock().good.as_ref().is_some_and(|it| it.rows > 0));
-            if slots.len() >= SLOTS_MAX - SLOTS_MAX / 8 {
+            if slots.len() >= self.slots_max - self.slots_max / 8 {
                 self.rows.store(0, Relaxed);
                 slots.clear();
             }

@@ -10,6 +10,6 @@ mod resolver;
 pub mod tcp;
 pub mod udp;
 
-pub use cache::{Freshness, Source};
+pub use cache::{CACHE_BYTES_MAX, Freshness, Source};
 pub use metrics::Metrics;
 pub use resolver::Resolver;

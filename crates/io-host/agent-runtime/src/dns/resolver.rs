@@ -51,15 +51,17 @@ fn step(resolution: &Resolution<'_>, findings: &Findings) -> Step {
 }
 
 impl Resolver {
-    /// Creates a resolver. `workers` is called once per transport.
+    /// Creates a resolver whose cache may use `cache_bytes` of memory. `workers` is called once per
+    /// transport.
     pub fn new(
         source: Box<dyn Source>,
         freshness: Freshness,
+        cache_bytes: usize,
         settings: Arc<Settings>,
         metrics: Metrics,
         workers: impl Fn() -> Workers,
     ) -> Self {
-        let cache = Arc::new(Cache::new(source, freshness));
+        let cache = Arc::new(Cache::new(source, freshness, cache_bytes));
         Self { cache, settings, metrics, udp_workers: workers(), tcp_workers: workers() }
     }
 

@@ -32,10 +32,9 @@ const CALLER_ADDRESS: HeaderName = HeaderName::from_static(forwarded::CALLER_ADD
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) cluster: Arc<Cluster>,
+    /// The budgets for the memory of client connections, and of their calls and messages.
+    pub(crate) connection_memory: Arc<Budget>,
     pub(crate) memory: Arc<Budget>,
-    /// The memory that each connection may use outside the budget. In total, the allowances amount
-    /// to at most a quarter of the budget.
-    allowance: usize,
     pub(super) feeds: Arc<Feeds>,
     pub(crate) writers: SharedWriters,
     pub(crate) keyspace: Option<HeaderValue>,
@@ -70,7 +69,7 @@ impl Shared {
         let keyspace = config.keyspace.as_ref().map(|name| {
             HeaderValue::from_str(name).map_err(|_| ConfigError::BadKeyspace(name.clone()))
         });
-        let memory = budget::budget(config.buffer_bytes);
+        let (connection_memory, memory) = budget::memory(config);
         Ok(Arc::new(Self {
             cluster: Cluster::new(config)?,
             feeds: Feeds::new(budget::account(
@@ -79,7 +78,7 @@ impl Shared {
                 ALLOWANCE_BYTES,
             )),
             memory,
-            allowance: ALLOWANCE_BYTES.min(config.buffer_bytes / 4 / config.connections_max.max(1)),
+            connection_memory,
             writers: Writers::new(random_seed(), true).into(),
             keyspace: keyspace.transpose()?,
             consistency: config.consistency,
@@ -101,7 +100,7 @@ impl Client {
     pub(crate) fn new(shared: &Arc<Shared>, address: IpAddr, name: Option<&str>) -> Self {
         Self {
             shared: Arc::clone(shared),
-            account: budget::account(&shared.memory, address, shared.allowance),
+            account: budget::account(&shared.memory, address, ALLOWANCE_BYTES),
             session: SessionState::default(),
             has_left_session: AtomicBool::new(false),
             order: Arc::default(),

@@ -3,7 +3,7 @@
 use super::context::Client;
 use super::{kv, streams};
 use crate::bounds::{CALL_BYTES, HEADER_BYTES, REQUEST_BYTES_MAX};
-use crate::grpc::message::Messages;
+use crate::grpc::message::{Body, Messages};
 use crate::grpc::output::Output;
 use crate::grpc::peek::{self, Access};
 use crate::upstream::cluster::Cluster;
@@ -16,6 +16,8 @@ use h2::RecvStream;
 use http::header::CONTENT_TYPE;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderValue, Request};
+use ingress::http2::Inflow;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tonic::Status;
@@ -70,14 +72,18 @@ fn method(path: &str) -> Option<Method> {
 pub(crate) async fn serve(client: Arc<Client>, request: Request<RecvStream>, mut output: Output) {
     let metrics = &client.shared.cluster.metrics;
     metrics.calls.inc();
-    let result = forward(&client, request, &mut output).await;
+    let request = request.map(Inflow::new);
+    let inflow = request.body().clone();
+    let mut unread = client.account.nothing();
+    let charge = |bytes| unread.try_resize(bytes).is_ok();
+    let result = inflow.fill_during(pin!(forward(&client, request, &mut output)), charge).await;
     metrics.errors.inc_by(result.is_err().into());
     output.end(result);
 }
 
 async fn forward(
     client: &Client,
-    request: Request<RecvStream>,
+    request: Request<Inflow>,
     output: &mut Output,
 ) -> Result<(), Status> {
     let (parts, body) = request.into_parts();
@@ -115,7 +121,7 @@ async fn forward(
         Method::Watch | Method::Observe(Some(_)) | Method::Unary(Repeat::IfUnsent)
     );
     let wants_leader = waits && head.headers.insert(HAS_LEADER, TRUE).is_some_and(|it| it == TRUE);
-    let requests = Messages::new(body, REQUEST_BYTES_MAX, &client.account);
+    let requests = Messages::new(Body::Requests(body), REQUEST_BYTES_MAX, &client.account);
     let cluster = &client.shared.cluster;
     // The futures of rare methods are boxed to keep the task of a key-value call small.
     let reply = match method {

@@ -3,34 +3,34 @@
 use super::pages::Pages;
 use crate::agent::HostAgent;
 use crate::bounds::{
-    CALL_BYTES, CLIENT_STREAMS_MAX, CONNECTION_WINDOW_BYTES, HANDSHAKE_TIMEOUT,
-    HEADER_LIST_BYTES_MAX, REQUEST_BYTES_MAX, STALLED_BYTES_MAX, STREAM_WINDOW_BYTES,
-    TRANSFER_TIMEOUT,
+    ALLOWANCE_BYTES, BACKLOG_BYTES_MAX, CALL_BYTES, CONNECTION_BYTES, CONNECTION_WINDOW_BYTES,
+    HANDSHAKE_TIMEOUT, HEADER_LIST_BYTES_MAX, REQUEST_BYTES_MAX, STALLED_BYTES_MAX,
+    STREAM_WINDOW_BYTES, TLS_BYTES, TRANSFER_TIMEOUT,
 };
-use crate::budget::{self, Account};
+use crate::budget::{self, Account, TOO_MANY_CONNECTIONS};
 use crate::call::context::{Client, Shared};
 use crate::call::dispatch;
 use crate::config::{Config, ConfigError};
 use crate::grpc::message::Frame;
 use crate::grpc::output::{Output, Unsent};
 use crate::socket::Socket;
-use crate::upstream::http::pieces;
 use futures_util::future::BoxFuture;
-use h2::RecvStream;
 use h2::server::SendResponse;
 use http::request::Parts;
-use http::{Method, Request, Response};
+use http::{Method, Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use ingress::authority::FRAME_BYTES_MAX;
-use ingress::budget::Budget;
+use ingress::budget::{Budget, Reservation};
+use ingress::evict::EvictOldest;
 use ingress::gateway::{self, Allowance, Gateway, RequestBody, Reserved, ResponseBody};
 use ingress::guard::{Guard, Target};
+use ingress::http2::{CALL_STATE_BYTES, Inflow, TABLE_STEP_BYTES};
 use ingress::sniff::WireProtocol;
 use ingress::task;
 use prometheus_client::registry::Registry;
+use proto::cause::Cause;
 use socket2::{SockRef, TcpKeepalive};
 use std::convert::Infallible;
 use std::future::{pending, poll_fn};
@@ -43,7 +43,7 @@ use tls::{Security, TlsFailure};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use tracing::{debug, warn};
+use tracing::{debug, info, warn};
 
 /// How long calls in flight may continue after shutdown starts.
 const DRAIN_TIME: Duration = Duration::from_secs(2);
@@ -58,6 +58,20 @@ const BACKLOG: i32 = 4096;
 /// The idle time after which TCP keepalive checks that the client is still connected.
 const KEEPALIVE_TIME: Duration = Duration::from_secs(60);
 
+/// The maximum number of connections that have no memory in the budget, and are only served probes
+/// and errors. A new one waits up to `OVERFLOW_GRACE` for the oldest to finish.
+const OVERFLOW_MAX: usize = 32;
+const OVERFLOW_WAITING_MAX: usize = 512;
+const OVERFLOW_GRACE: Duration = Duration::from_secs(1);
+
+/// Whether a connection's memory fits in the budget.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Admission {
+    Client,
+    /// The connection is served one request. Anything but a probe is rejected.
+    Overflow,
+}
+
 /// A proxy that is ready to serve.
 #[derive(Debug)]
 pub struct Proxy {
@@ -69,6 +83,7 @@ pub struct Proxy {
 struct Frontend {
     shared: Arc<Shared>,
     connections: Arc<Budget>,
+    overflow: EvictOldest,
     pages: Pages,
     security: Option<Arc<Security>>,
     /// If set, the listener serves only the Consul API.
@@ -125,9 +140,11 @@ impl Proxy {
         let pages =
             Pages::new(Arc::clone(&shared), Arc::clone(&connections), agent.clone(), metrics);
         let security = config.client_tls.clone();
+        let overflow =
+            EvictOldest::new(OVERFLOW_MAX).with_grace(OVERFLOW_GRACE, OVERFLOW_WAITING_MAX);
         Ok(Self {
             listener,
-            frontend: Arc::new(Frontend { shared, connections, pages, security, agent }),
+            frontend: Arc::new(Frontend { shared, connections, overflow, pages, security, agent }),
         })
     }
 
@@ -153,7 +170,7 @@ impl Proxy {
                     Ok((socket, from)) => {
                         let frontend = Arc::clone(&frontend);
                         let from = from.ip().to_canonical();
-                        task::spawn(frontend.serve(socket, from, closing.subscribe()));
+                        task::spawn(frontend.admit(socket, from, closing.subscribe()));
                     }
                     Err(why) => {
                         warn!(%why, "failed to accept a connection");
@@ -178,25 +195,51 @@ fn is_at(url: &str, own: SocketAddr) -> bool {
 }
 
 impl Frontend {
-    async fn serve(
-        self: Arc<Self>,
-        socket: TcpStream,
-        from: IpAddr,
-        mut closing: watch::Receiver<()>,
-    ) {
+    /// Reserves memory for a connection from this address.
+    fn reserve(&self, from: IpAddr, bytes: usize) -> Option<Reservation> {
+        let account = self.shared.connection_memory.address_account(from);
+        let reserved = account.try_take(bytes);
+        if reserved.is_none() {
+            account.count_rejection();
+        }
+        reserved
+    }
+
+    async fn admit(self: Arc<Self>, socket: TcpStream, from: IpAddr, closing: watch::Receiver<()>) {
         let Ok(_slot) = budget::account(&self.connections, from, 0).try_charge(1) else {
             return warn!(%from, "rejected client connection: too many connections; raise the open file limit");
         };
+        let tls_bytes = if self.security.is_some() { TLS_BYTES } else { 0 };
+        let memory = self.reserve(from, CONNECTION_BYTES + ALLOWANCE_BYTES + tls_bytes);
+        // The future is large, so it is only allocated once the connection is served.
+        let serve = async |admission| Box::pin(self.serve(socket, from, admission, closing)).await;
+        if memory.is_some() {
+            return serve(Admission::Client).await;
+        }
+        warn!(%from, "rejected client connection: too many connections for the memory limit");
+        self.overflow.run(from, serve(Admission::Overflow)).await;
+    }
+
+    async fn serve(
+        self: &Arc<Self>,
+        socket: TcpStream,
+        from: IpAddr,
+        admission: Admission,
+        mut closing: watch::Receiver<()>,
+    ) {
         let _ = socket.set_nodelay(true);
         let _ = SockRef::from(&socket)
             .set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_TIME));
         let handshake = Socket::accept(self.security.as_deref(), socket);
-        let (socket, protocol) = match timeout(HANDSHAKE_TIMEOUT, handshake).await {
+        let (socket, protocol) = match Box::pin(timeout(HANDSHAKE_TIMEOUT, handshake)).await {
             Ok(Ok(socket)) => socket,
             Ok(Err(why)) if TlsFailure::of(&why).is_some() => {
                 return warn!(%from, %why, "rejected client connection");
             }
-            _ => return,
+            Ok(Err(_)) => return,
+            Err(_) => {
+                return info!(%from, "closed client connection: the client sent no request in time");
+            }
         };
         let peer = socket.peer().cloned();
         let name = peer.as_ref().and_then(|peer| peer.certificate()?.common_name);
@@ -213,12 +256,19 @@ impl Frontend {
                          not set")
                 }
                 WireProtocol::Http1 => tokio::select! {
-                    () = self.http1(socket, &client, &gateway) => {}
+                    () = Box::pin(self.http1(socket, &client, &gateway, admission)) => {}
                     _ = closing.changed() => {}
                 },
                 WireProtocol::Http2 => {
-                    let result = self.http2(socket, &client, Some(gateway), closing).await;
-                    result.unwrap_or_else(|why| debug!(%from, %why, "client connection failed"));
+                    match Box::pin(self.http2(socket, &client, Some(gateway), admission, closing))
+                        .await
+                    {
+                        Err(why) if why.is_library() => {
+                            warn!(%from, %why, "closed client connection")
+                        }
+                        Err(why) => debug!(%from, %why, "client connection failed"),
+                        Ok(()) => {}
+                    }
                 }
             }
         };
@@ -246,15 +296,24 @@ impl Frontend {
             let client = Arc::clone(&client);
             let closing = closing.clone();
             task::spawn(async move {
-                frontend.http2(Socket::in_memory(stream), &client, None, closing).await
+                let memory = frontend.reserve(client.from, gateway::CONNECTION_BYTES);
+                let admission =
+                    if memory.is_some() { Admission::Client } else { Admission::Overflow };
+                frontend.http2(Socket::in_memory(stream), &client, None, admission, closing).await
             });
         })
     }
 
-    async fn http1(&self, socket: Socket, client: &Client, gateway: &Arc<Gateway>) {
+    async fn http1(
+        &self,
+        socket: Socket,
+        client: &Client,
+        gateway: &Arc<Gateway>,
+        admission: Admission,
+    ) {
         let service = service_fn(|request: Request<Incoming>| async move {
             let (parts, body) = request.into_parts();
-            if let Some(rejected) = self.rejection(&parts) {
+            if let Some(rejected) = self.rejection(&parts, admission) {
                 return Ok(rejected);
             }
             if let Some(agent) = self.agent_for(&parts) {
@@ -265,7 +324,16 @@ impl Frontend {
         });
         let mut builder = hyper::server::conn::http1::Builder::new();
         builder.timer(TokioTimer::new()).max_buf_size(16 << 10);
-        let _ = builder.serve_connection(TokioIo::new(socket), service).await;
+        builder.keep_alive(admission == Admission::Client);
+        let from = client.from;
+        match builder.serve_connection(TokioIo::new(socket), service).await {
+            Err(why) if why.is_parse() => {
+                info!(%from, %why, "closed client connection: invalid HTTP request")
+            }
+            // This includes the timeout of an idle connection, which is routine.
+            Err(why) => debug!(%from, %why, "closed client connection"),
+            Ok(()) => {}
+        }
     }
 
     async fn http2(
@@ -273,24 +341,42 @@ impl Frontend {
         socket: Socket,
         client: &Arc<Client>,
         gateway: Option<Arc<Gateway>>,
+        admission: Admission,
         mut closing: watch::Receiver<()>,
     ) -> Result<(), h2::Error> {
-        let mut builder = h2::server::Builder::new();
-        builder
+        let pacer = Arc::clone(&socket.pacer);
+        let handshake = ingress::http2::server()
             .initial_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .max_frame_size(FRAME_BYTES_MAX)
-            .max_concurrent_streams(CLIENT_STREAMS_MAX)
             .max_header_list_size(HEADER_LIST_BYTES_MAX)
-            .max_pending_accept_reset_streams(1024)
-            .max_concurrent_reset_streams(1024);
-        let Ok(connection) = timeout(HANDSHAKE_TIMEOUT, builder.handshake(socket)).await else {
+            .handshake(socket);
+        let Ok(connection) = Box::pin(timeout(HANDSHAKE_TIMEOUT, handshake)).await else {
+            info!(from = %client.from, "closed client connection: the HTTP/2 handshake timed out");
             return Ok(());
         };
         let mut connection = connection?;
+        // The library's tables never shrink, so they stay charged at their peak size.
+        let mut tables = self.shared.connection_memory.address_account(client.from).nothing();
         let mut is_closing = false;
         let mut closed = pin!(closing.changed());
         loop {
+            let accept = poll_fn(|context| {
+                let call = connection.poll_accept(context);
+                // Each call holds a reference to the client.
+                let bytes = pacer.backlog().max(Arc::strong_count(client) * CALL_STATE_BYTES);
+                if bytes > tables.amount() + TABLE_STEP_BYTES {
+                    tables.resize(bytes);
+                    if self.shared.connection_memory.capacity().standing_excess() > 0 {
+                        warn!(from = %client.from, "asking a client to reconnect, because its connection's memory is needed");
+                        connection.graceful_shutdown();
+                        context.waker().wake_by_ref();
+                    }
+                }
+                if call.is_pending() && pacer.maybe_resume(BACKLOG_BYTES_MAX) {
+                    context.waker().wake_by_ref();
+                }
+                call
+            });
             let (request, respond) = tokio::select! {
                 biased;
                 _ = &mut closed, if !is_closing => {
@@ -298,22 +384,50 @@ impl Frontend {
                     is_closing = true;
                     continue;
                 }
-                call = connection.accept() => match call {
+                call = accept => match call {
                     Some(call) => call?,
                     None => return Ok(()),
                 },
             };
-            let client = Arc::clone(client);
-            let path = request.uri().path();
-            if request.method() == Method::POST
-                && self.agent.is_none()
-                && !gateway::has_path(path)
-                && !path.starts_with(api::consul::PREFIX)
-            {
-                task::spawn(dispatch::serve(client, request, Output::new(respond)));
-            } else {
-                task::spawn(Arc::clone(self).send_page(client, gateway.clone(), request, respond));
+            if admission == Admission::Overflow {
+                connection.graceful_shutdown();
             }
+            self.begin(Arc::clone(client), gateway.as_ref(), admission, request, respond);
+        }
+    }
+
+    /// Spawns the task that serves an HTTP/2 request.
+    fn begin(
+        self: &Arc<Self>,
+        client: Arc<Client>,
+        gateway: Option<&Arc<Gateway>>,
+        admission: Admission,
+        request: Request<h2::RecvStream>,
+        respond: SendResponse<Unsent>,
+    ) {
+        let path = request.uri().path();
+        if request.method() == Method::POST
+            && self.agent.is_none()
+            && !gateway::has_path(path)
+            && !path.starts_with(api::consul::PREFIX)
+        {
+            let output = Output::new(respond);
+            match admission {
+                Admission::Client => drop(task::spawn(dispatch::serve(client, request, output))),
+                Admission::Overflow => {
+                    output.end(Err(Cause::Declined.unavailable(TOO_MANY_CONNECTIONS)))
+                }
+            }
+        } else {
+            let frontend = Arc::clone(self);
+            let gateway = gateway.cloned();
+            task::spawn(async move {
+                let request = request.map(Inflow::new);
+                let inflow = request.body().clone();
+                let mut unread = client.account.nothing();
+                let page = pin!(frontend.send_page(&client, gateway, admission, request, respond));
+                inflow.fill_during(page, |bytes| unread.try_resize(bytes).is_ok()).await
+            });
         }
     }
 
@@ -321,9 +435,16 @@ impl Frontend {
         self.agent.as_deref().filter(|_| parts.uri.path().starts_with(api::consul::PREFIX))
     }
 
-    /// Returns an error response if the request may have been sent by a web page. The proxy allows
-    /// no cross-origin requests.
-    fn rejection(&self, parts: &Parts) -> Option<Response<ResponseBody>> {
+    /// Returns an error response if the connection has not been admitted, or if the request may
+    /// have been sent by a web page. The proxy allows no cross-origin requests.
+    fn rejection(&self, parts: &Parts, admission: Admission) -> Option<Response<ResponseBody>> {
+        if admission == Admission::Overflow
+            && (self.agent_for(parts).is_some() || gateway::has_path(parts.uri.path()))
+        {
+            let mut rejection = Response::new(gateway::whole("too many connections\n".into()));
+            *rejection.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+            return Some(rejection);
+        }
         Guard::default().check(parts, Target::Api, self.security.is_some()).err().map(|it| *it)
     }
 
@@ -349,22 +470,23 @@ impl Frontend {
     }
 
     async fn send_page(
-        self: Arc<Self>,
-        client: Arc<Client>,
+        &self,
+        client: &Client,
         gateway: Option<Arc<Gateway>>,
-        request: Request<RecvStream>,
+        admission: Admission,
+        request: Request<Inflow>,
         mut respond: SendResponse<Unsent>,
     ) -> Option<()> {
         let _charge = client.account.try_charge(CALL_BYTES).ok()?;
         let (parts, body) = request.into_parts();
         let is_head = parts.method == Method::HEAD;
         let page = async {
-            if let Some(rejected) = self.rejection(&parts) {
+            if let Some(rejected) = self.rejection(&parts, admission) {
                 return rejected;
             }
             match self.agent_for(&parts) {
-                Some(agent) => agent.serve(&client, parts, pieces(body)).await,
-                None => self.page(&client, gateway, parts, RequestBody::of_http2(body)).await,
+                Some(agent) => agent.serve(client, parts, body).await,
+                None => self.page(client, gateway, parts, RequestBody::of_http2(body)).await,
             }
         };
         let (head, mut body) = tokio::select! {

@@ -115,6 +115,11 @@ impl Pages {
         ingress::allocator::register(&mut registry);
         for (name, what, budget) in [
             ("buffer_bytes", "bytes buffered for clients", &self.shared.memory),
+            (
+                "connection_bytes",
+                "bytes used by client connections",
+                &self.shared.connection_memory,
+            ),
             ("connections", "client connections", &self.connections),
         ] {
             registry.register(

@@ -1,11 +1,14 @@
 //! Reads length-prefixed gRPC messages from an HTTP/2 stream, charging their memory as they arrive.
 
 use crate::bounds::{REQUEST_BYTES_MAX, TRANSFER_TIMEOUT};
-use crate::budget::{Account, Charge};
+use crate::budget::{Account, Charge, Progress};
 use bytes::Bytes;
+use futures_util::StreamExt;
 use h2::RecvStream;
 use http::HeaderMap;
+use ingress::budget::Owner;
 use ingress::frame::{Reassembler, Rules};
+use ingress::http2::Inflow;
 use proto::cause::Cause;
 use std::sync::Arc;
 use tokio::time::timeout;
@@ -21,12 +24,33 @@ pub(crate) struct Frame {
 /// A reader for the messages in one direction of a call.
 #[derive(Debug)]
 pub(crate) struct Messages {
-    body: RecvStream,
+    body: Body,
     rules: Rules,
     /// Bytes that have been received but not parsed yet.
     unread: Bytes,
     reassembler: Reassembler,
     charge: Charge,
+}
+
+/// The source of a call's messages.
+#[derive(Debug)]
+pub(crate) enum Body {
+    /// The requests of a client.
+    Requests(Inflow),
+    /// The responses of a member.
+    Responses(RecvStream),
+}
+
+impl Body {
+    /// Returns the next chunk, and reopens the flow control window for it.
+    async fn next(&mut self) -> Option<Result<Bytes, h2::Error>> {
+        match self {
+            Self::Requests(body) => body.next().await,
+            Self::Responses(body) => Some(body.data().await?.inspect(|piece| {
+                let _ = body.flow_control().release_capacity(piece.len());
+            })),
+        }
+    }
 }
 
 /// Returns the error for a stream that was reset or whose connection was closed.
@@ -47,7 +71,7 @@ impl Frame {
 }
 
 impl Messages {
-    pub(crate) fn new(body: RecvStream, bytes_max: usize, account: &Arc<Account>) -> Self {
+    pub(crate) fn new(body: Body, bytes_max: usize, account: &Arc<Account>) -> Self {
         // Always accept gzip here. The member validates the compression against the call's headers.
         let rules = Rules { bytes_max, gzip: true };
         Self {
@@ -77,8 +101,10 @@ impl Messages {
                     charge: std::mem::replace(&mut self.charge, next),
                 }));
             }
-            match self.body.data().await {
-                Some(piece) => self.unread = piece.map_err(|why| broken(&why))?,
+            match self.body.next().await {
+                Some(Ok(piece)) => self.unread = piece,
+                Some(Err(why)) if Inflow::is_overflow(&why) => return Err(Progress::over_budget()),
+                Some(Err(why)) => return Err(broken(&why)),
                 None if self.reassembler.partial_bytes() == 0 => return Ok(None),
                 None => {
                     return Err(Status::internal(
@@ -86,7 +112,6 @@ impl Messages {
                     ));
                 }
             }
-            let _ = self.body.flow_control().release_capacity(self.unread.len());
         }
     }
 
@@ -102,8 +127,9 @@ impl Messages {
         timeout(TRANSFER_TIMEOUT, read).await.map_err(late)?
     }
 
-    /// Returns the trailers. Call this after the last message has been read.
+    /// Returns the trailers of a response. Call this after the last message has been read.
     pub(crate) async fn trailers(&mut self) -> Result<Option<HeaderMap>, Status> {
-        self.body.trailers().await.map_err(|why| broken(&why))
+        let Body::Responses(body) = &mut self.body else { return Ok(None) };
+        body.trailers().await.map_err(|why| broken(&why))
     }
 }

@@ -55,8 +55,8 @@ impl Output {
         let stream = self.stream.as_mut().ok_or_else(cancelled)?;
         stream.reserve_capacity(1);
         while stream.capacity() == 0 {
-            // The call reads no requests while it waits, so reserve memory for a full stream window
-            // of unread data.
+            // The call reads nothing from its member while it waits, so reserve memory for the
+            // responses that arrive in the meantime.
             let _unread = frame.charge.pool().try_charge(STREAM_WINDOW_BYTES as usize)?;
             let capacity = poll_fn(|context| stream.poll_capacity(context)).await;
             capacity.and_then(Result::ok).ok_or_else(cancelled)?;

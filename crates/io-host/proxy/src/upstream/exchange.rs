@@ -3,7 +3,7 @@
 
 use super::head::{Head, KEYSPACE};
 use super::member::{Connection, Member, Traffic};
-use crate::grpc::message::{Frame, Messages, broken};
+use crate::grpc::message::{Body, Frame, Messages, broken};
 use crate::grpc::output::GRPC_STATUS;
 use bytes::Bytes;
 use client::driver::Failure;
@@ -109,7 +109,7 @@ impl Member {
             }
             _ => {}
         }
-        let responses = Messages::new(body, u32::MAX as usize, &head.account);
+        let responses = Messages::new(Body::Responses(body), u32::MAX as usize, &head.account);
         Ok(Exchange { requests, headers: parts.headers, responses, _connection: connection })
     }
 

@@ -116,7 +116,7 @@ fn rejection(Reply { status, headers, frame }: Reply) -> Status {
 }
 
 /// Streams the chunks of an HTTP/2 body, releasing flow control capacity as they are consumed.
-pub(crate) fn pieces(mut body: RecvStream) -> impl Stream<Item = Result<Bytes, h2::Error>> + Unpin {
+fn pieces(mut body: RecvStream) -> impl Stream<Item = Result<Bytes, h2::Error>> + Unpin {
     poll_fn(move |context| {
         body.poll_data(context).map_ok(|piece| {
             let _ = body.flow_control().release_capacity(piece.len());

@@ -189,11 +189,8 @@ impl Member {
     /// is paused or rejects the proxy.
     async fn dial(&self, window: u32) -> Result<Arc<Connection>, Box<dyn Error + Send + Sync>> {
         let stream = tls::dial_target(self.security.as_deref(), &self.target).await?;
-        let mut builder = h2::client::Builder::new();
+        let mut builder = ingress::http2::client();
         builder.initial_window_size(window).initial_connection_window_size(CONNECTION_WINDOW_BYTES);
-        // Late responses to cancelled calls must not close a connection that is shared by all
-        // clients.
-        builder.max_local_error_reset_streams(None).enable_push(false);
         let (sender, mut driver) = builder.handshake(Socket::dialed(stream)).await?;
         let mut pings =
             driver.ping_pong().ok_or("failed to enable HTTP/2 pings on the connection")?;

@@ -47,8 +47,9 @@ impl Gate {
         metrics: &Metrics,
     ) -> Result<Self, ServerError> {
         let lost = metrics.counted.audit_lost.clone();
-        let audit =
-            config.audit.clone().map(|it| Audit::open(it, Arc::clone(&authenticator), lost));
+        let audit = config.audit.clone().map(|it| {
+            Audit::open(it, Arc::clone(&authenticator), lost, metrics.clients.audit_bytes)
+        });
         Ok(Self {
             access: config.effective_access(),
             authenticator,
@@ -105,7 +106,7 @@ impl Gate {
             Caller::User { name, .. } | Caller::Token { name } => {
                 shares.of_user(Some(name.clone()), from)
             }
-            Caller::Administrator => shares.of_user(Some("root".into()), from),
+            Caller::Administrator => shares.of_administrator(from),
             _ if self.requires_users() => shares.of_unauthenticated(from),
             _ => shares.of_user(None, from),
         }

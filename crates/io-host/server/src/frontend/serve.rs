@@ -1,13 +1,13 @@
 //! Accepts client connections and serves each on its own task. HTTP/1 and HTTP/2 share one port.
-//! All HTTP/2 limits are set here.
 
 use super::consul;
 use super::converters::Converters;
 use super::endpoint::Endpoint;
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 
 use super::http::{HttpClient, HttpRoutes, http1};
-use super::http2::connection::{Connection, ServiceContext};
+use super::http2::connection::{Admission, Connection, ServiceContext};
 use super::http2::unary::Method;
 use super::zookeeper;
 use crate::auth::dispatcher::Dispatcher;
@@ -15,19 +15,25 @@ use crate::auth::users;
 use crate::os::process::files_max;
 use crate::os::socket::tune_client;
 use crate::peer::tunnel::AdminConnection;
-use crate::transport::budget::share::Budgets;
+use crate::transport::budget::Reservation;
+use crate::transport::budget::budgets::Budgets;
+use crate::transport::budget::share::HTTP2_ALLOWANCE_BYTES;
+use crate::transport::budget::shedding;
 use crate::transport::client_socket::ClientSocket;
+use crate::transport::http_slot::HttpSlot;
 use crate::transport::http2::pings::Pings;
 use crate::transport::http2::repoll::Repoll;
+use crate::transport::http2::throttle::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES};
 use crate::transport::identity::Origin;
 use crate::transport::listen::{self, DnsSockets, Listener};
-use crate::transport::slots::{ConnectionSlots, Http1Slot};
+use crate::transport::slots::{ConnectionSlots, Protocol, Shortage};
+use crate::transport::traffic::Traffic;
 use config::{ConsulConfig, Keepalive, ZooKeeperSettings};
 
 use bytes::Bytes;
-use ingress::authority::{AuthorityRewriter, FRAME_BYTES_MAX};
 use ingress::gateway::Gateway;
 use ingress::guard::Guard;
+use ingress::http2::authority::AuthorityRewriter;
 use ingress::sniff::{SniffedPrefix, WireProtocol};
 use ingress::task;
 use std::io;
@@ -42,27 +48,10 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::either::Either;
-use tracing::{debug, warn};
-
-/// HTTP/2 flow control windows. A stream window holds several small requests, and a connection
-/// window holds a few of the largest. The connection window is generous because the `h2` library
-/// closes a connection whose small unread frames exceed half of it.
-const STREAM_WINDOW_BYTES: u32 = 1 << 20;
-const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
-
-/// Maximum number of concurrent requests and watch streams per connection.
-const STREAMS_MAX: u32 = 16_384;
+use tracing::{debug, info, warn};
 
 /// Maximum size of a request's headers, which is twice the maximum token size.
 const HEADER_LIST_BYTES_MAX: u32 = 16 << 10;
-
-/// Maximum number of pending stream resets. A client may legitimately cancel many requests at once,
-/// so only a flood closes the connection.
-const RESETS_PENDING_MAX: usize = 4096;
-
-/// Maximum number of streams reset because of client errors. It also limits how many reset streams
-/// are tracked so that their late frames can be ignored.
-const LOCAL_RESETS_MAX: usize = 1024;
 
 /// Timeout for the handshake and protocol detection on a new connection.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -105,7 +94,11 @@ pub(crate) async fn serve(
     options: ServeOptions,
 ) {
     let counted = &dispatcher.metrics().counted;
-    let (slots, mut closed) = ConnectionSlots::new(files_max(), counted);
+    let memory = &dispatcher.metrics().clients;
+    let budgets = Arc::new(Budgets::new(memory, counted, dispatcher.settings.request_limits.bytes));
+    let connections = Arc::clone(&budgets.connections);
+    let (slots, mut closed) =
+        ConnectionSlots::new(files_max(), connections, memory.unadmitted_bytes, counted);
     if dispatcher.exposure.has_unverified_peers {
         warn!(
             "the peer port does not verify certificates: anyone who can reach it can \
@@ -119,10 +112,12 @@ pub(crate) async fn serve(
             () = dispatcher.closing() => return,
         }
     }
-    let budgets = Arc::new(Budgets::new(counted, dispatcher.settings.request_limits.bytes));
     // The pacer is not one of the `tasks`, because watches need it until their connections close.
     task::spawn(Arc::clone(&dispatcher.watch_pacer).run());
     let mut tasks = JoinSet::new();
+    let occupants = Arc::clone(&slots.occupants);
+    let metrics = Arc::clone(dispatcher.metrics());
+    tasks.spawn(shedding::run(occupants, Arc::clone(&budgets), metrics).boxed());
     let consul = consul::start(
         &mut tasks,
         listeners.dns,
@@ -141,16 +136,16 @@ pub(crate) async fn serve(
             guard: Arc::clone(&options.guard),
             consul: consul.clone().filter(|_| endpoint.serves_consul),
         };
-        ServiceContext {
+        Arc::new(ServiceContext {
             dispatcher: Arc::new(dispatcher.clone()),
-            http,
+            http: Arc::new(http),
             hot_meters: hot_meters.clone(),
             serves_grpc: endpoint.serves_grpc || endpoint.is_for_probes(),
             budgets: Arc::clone(&budgets),
             converters: Arc::clone(&grpc_converters),
             keepalive: options.keepalive,
             trusted_proxies: Arc::clone(&options.trusted_proxies),
-        }
+        })
     };
     serve_http(&mut tasks, listeners.http, administrators, &slots, context_of);
     zookeeper::serve(
@@ -175,7 +170,7 @@ fn serve_http(
     listeners: Vec<(Listener, Endpoint)>,
     administrators: mpsc::Receiver<AdminConnection>,
     slots: &ConnectionSlots,
-    context_of: impl Fn(&Endpoint) -> ServiceContext,
+    context_of: impl Fn(&Endpoint) -> Arc<ServiceContext>,
 ) {
     let shared = context_of(&Endpoint::socket());
     tasks.spawn(serve_administrators(administrators, shared, slots.for_administrators()).boxed());
@@ -197,7 +192,7 @@ fn start_warnings(tasks: &mut JoinSet<()>, dispatcher: &Dispatcher) {
 
 async fn serve_administrators(
     mut connections: mpsc::Receiver<AdminConnection>,
-    shared: ServiceContext,
+    shared: Arc<ServiceContext>,
     slots: ConnectionSlots,
 ) {
     while let Some(AdminConnection { socket, from }) = connections.recv().await {
@@ -206,66 +201,108 @@ async fn serve_administrators(
 }
 
 /// Serves one connection until it closes. Errors do not affect other connections.
+///
+/// A task is as large as the largest of its stages, so each stage is boxed and freed when it ends.
 async fn serve_connection(
     socket: TcpStream,
     from: SocketAddr,
-    shared: ServiceContext,
+    shared: Arc<ServiceContext>,
     slots: ConnectionSlots,
 ) {
     if tune_client(&socket).is_err() {
         return;
     }
+    let Some(served) = Box::pin(handshake(socket, from, shared, slots)).await else { return };
+    served.await;
+}
+
+/// Performs the handshake. Returns the future that serves the connection, unless it was closed.
+async fn handshake(
+    socket: TcpStream,
+    from: SocketAddr,
+    shared: Arc<ServiceContext>,
+    slots: ConnectionSlots,
+) -> Option<BoxFuture<'static, ()>> {
     let endpoint = &shared.http.endpoint;
-    let closing = shared.dispatcher.closing();
-    let sniffed = timeout(HANDSHAKE_TIMEOUT, accept_and_sniff(endpoint, socket));
-    let sniffed = slots.unresponsive.run(from.ip(), sniffed);
-    let (socket, start, protocol) = tokio::select! {
-        sniffed = sniffed => match sniffed {
-            Some(Ok(Ok(sniffed))) => sniffed,
-            Some(Ok(Err(why))) => return shared.dispatcher.gate.log_tls_failure(from, &why),
-            // The handshake timed out.
-            Some(Err(_)) => return,
-            None => {
-                debug!(%from, "closed a connection because there are too many pending handshakes");
-                return slots.reject();
-            }
-        },
-        () = closing => return,
+    // The inner future is only allocated once the connection has stopped waiting for its slot.
+    let sniffed =
+        async { Box::pin(timeout(HANDSHAKE_TIMEOUT, accept_and_sniff(endpoint, socket))).await };
+    let sniffed = tokio::select! {
+        sniffed = slots.unresponsive.run(from.ip(), sniffed) => sniffed,
+        () = shared.dispatcher.closing() => return None,
     };
-    if protocol == WireProtocol::Tls {
-        return warn!(%from, "rejected a TLS client on an http:// listener");
+    match sniffed {
+        Some(Ok(Ok((_, _, WireProtocol::Tls)))) => {
+            warn!(%from, "rejected a TLS client on an http:// listener");
+        }
+        Some(Ok(Ok((socket, prefix, protocol)))) => {
+            return start(socket, prefix, protocol, from, shared, slots);
+        }
+        Some(Ok(Err(why))) => shared.dispatcher.gate.log_tls_failure(from, &why),
+        Some(Err(_)) => {
+            info!(%from, "closed client connection: the client sent no request in time")
+        }
+        None => slots.on_handshake_evicted(from.ip()),
     }
+    None
+}
+
+/// Returns the future that serves a connection whose protocol is known, unless it is rejected.
+fn start(
+    socket: Stream,
+    start: SniffedPrefix,
+    protocol: WireProtocol,
+    from: SocketAddr,
+    shared: Arc<ServiceContext>,
+    slots: ConnectionSlots,
+) -> Option<BoxFuture<'static, ()>> {
+    let endpoint = &shared.http.endpoint;
     let mut origin = Origin::plain(from.ip(), endpoint.keyspace)
         .with_certificate(&socket)
         .among(&shared.trusted_proxies);
     let is_secure = socket.is_secure();
-    let mut stream =
-        ClientSocket { start, ..client_socket(Either::Left(socket), protocol, &shared) };
-    let gateway = endpoint.has_gateway.then(|| gateway(from, &origin, &shared));
+    let stream = ClientSocket { start, ..client_socket(Either::Left(socket), protocol, &shared) };
+    let traffic = &stream.traffic;
+    let gateway = endpoint.has_gateway.then(|| gateway(&origin, traffic, &shared, &slots));
     origin.is_admin_socket = endpoint.is_administrative;
     let client = HttpClient { origin, gateway };
+    let slot = |protocol: Protocol| {
+        HttpSlot::new(slots.clone(), from.ip(), protocol.bytes(is_secure), Arc::clone(traffic))
+    };
     if protocol == WireProtocol::Http1 {
-        let slot = Http1Slot::new(slots, from.ip());
-        return http1::serve(stream, client, slot, shared.budgets, shared.http).await;
+        let budgets = Arc::clone(&shared.budgets);
+        let routes = Arc::clone(&shared.http);
+        return Some(http1::serve(slot(Protocol::Http1), stream, client, budgets, routes).boxed());
     }
-    if !endpoint.is_for_probes() {
-        stream.slot = slots.client(from.ip());
-        if stream.slot.is_some() {
-            // gRPC clients use their other connections until this handshake completes. They would
-            // not retry a write whose token was rejected.
-            if !endpoint.is_administrative {
-                shared.dispatcher.gate.await_token_key().await;
-            }
-            return http2(stream, from, client, shared).await;
+    let slot = Arc::new(slot(Protocol::Http2));
+    let admission = match (!endpoint.is_for_probes()).then(|| slot.try_admit()) {
+        Some(Ok(())) => Admission::Client,
+        // With TLS, health checks also negotiate HTTP/2, and they must still pass.
+        Some(Err(Shortage::Files)) if !is_secure => {
+            slots.reject(from.ip(), Shortage::Files);
+            return None;
         }
-        warn!(%from, "rejected client connection: too many connections; raise the open file limit");
-    }
-    // With TLS, health checks also negotiate HTTP/2. They must still pass when gRPC clients have
-    // taken all connection slots.
-    if endpoint.is_for_probes() || is_secure {
-        let client = HttpClient { gateway: None, ..client };
-        slots.probes.run(from.ip(), http2(stream, from, client, shared)).await;
-    }
+        Some(Err(_)) => Admission::Pending(Arc::clone(&slot)),
+        None => Admission::ProbesOnly,
+    };
+    slot.on_probe();
+    // gRPC clients use their other connections until the handshake completes. They would not retry
+    // a write whose token was rejected.
+    let needs_token_key = !endpoint.is_for_probes() && !endpoint.is_administrative;
+    let tables = slots.memory(from.ip(), traffic);
+    let connect = Box::pin(async move {
+        if needs_token_key {
+            shared.dispatcher.gate.await_token_key().await;
+        }
+        connect_http2(stream, client, shared, admission, tables).await
+    });
+    Some(Box::pin(async move {
+        tokio::select! {
+            biased;
+            () = serve_http2(connect) => {}
+            () = slot.evicted() => {}
+        }
+    }))
 }
 
 fn client_socket(
@@ -282,19 +319,32 @@ fn client_socket(
         goaway: None,
         collected: Vec::new(),
         traffic: Arc::default(),
-        slot: None,
     }
 }
 
 /// Creates the JSON gateway for a connection. The gateway makes gRPC calls on behalf of the same
 /// client, over an in-memory connection.
-fn gateway(from: SocketAddr, origin: &Origin, shared: &ServiceContext) -> Arc<Gateway> {
+fn gateway(
+    origin: &Origin,
+    traffic: &Arc<Traffic>,
+    shared: &Arc<ServiceContext>,
+    slots: &ConnectionSlots,
+) -> Arc<Gateway> {
     let origin = origin.clone();
-    let shared = ServiceContext { serves_grpc: true, ..shared.clone() };
+    let traffic = Arc::clone(traffic);
+    let shared = Arc::clone(shared);
+    let slots = slots.clone();
     Gateway::new(move |stream| {
-        let stream = client_socket(Either::Right(stream), WireProtocol::Http2, &shared);
+        let shared = Arc::new(ServiceContext { serves_grpc: true, ..(*shared).clone() });
+        let stream = ClientSocket {
+            traffic: Arc::new(traffic.of_gateway()),
+            ..client_socket(Either::Right(stream), WireProtocol::Http2, &shared)
+        };
         let client = HttpClient { origin: origin.clone(), gateway: None };
-        task::spawn(http2(stream, from, client, shared.clone()));
+        let [mut memory, tables] = [(); 2].map(|()| slots.memory(origin.from, &traffic));
+        memory.resize(ingress::gateway::CONNECTION_BYTES + HTTP2_ALLOWANCE_BYTES);
+        let connect = Box::pin(connect_http2(stream, client, shared, Admission::Client, tables));
+        task::spawn(serve_http2(connect).map(move |()| drop(memory)));
     })
 }
 
@@ -309,33 +359,36 @@ async fn accept_and_sniff(
     Ok((socket, start, protocol))
 }
 
-/// Serves an HTTP/2 connection. A network connection without a slot can only make health and
-/// metrics requests.
-async fn http2(stream: ClientSocket, from: SocketAddr, client: HttpClient, shared: ServiceContext) {
+/// Performs the HTTP/2 handshake.
+async fn connect_http2(
+    stream: ClientSocket,
+    client: HttpClient,
+    shared: Arc<ServiceContext>,
+    admission: Admission,
+    tables: Reservation,
+) -> Option<Box<Connection>> {
+    let from = client.origin.from;
     let calls = stream.pings.calls();
     let traffic = Arc::clone(&stream.traffic);
-    let probes_only = stream.slot.is_none() && matches!(stream.socket, Either::Left(_));
-    match timeout(HANDSHAKE_TIMEOUT, builder().handshake::<_, Bytes>(stream)).await {
-        Ok(Ok(stream)) => {
-            let connection =
-                Connection::new(shared.clone(), client, stream, calls, traffic, probes_only);
-            Repoll::new(connection.serve(shared.dispatcher.closing())).await;
-        }
-        Ok(Err(why)) => debug!(%from, %why, "HTTP/2 handshake failed"),
-        Err(_) => debug!(%from, "timed out waiting for the client's HTTP/2 settings"),
-    }
-}
-
-fn builder() -> h2::server::Builder {
-    let mut builder = h2::server::Builder::new();
-    builder
+    let handshake = ingress::http2::server()
         .initial_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .max_frame_size(FRAME_BYTES_MAX)
-        .max_concurrent_streams(STREAMS_MAX)
         .max_header_list_size(HEADER_LIST_BYTES_MAX)
-        .max_pending_accept_reset_streams(RESETS_PENDING_MAX)
-        .max_local_error_reset_streams(Some(LOCAL_RESETS_MAX))
-        .max_concurrent_reset_streams(LOCAL_RESETS_MAX);
-    builder
+        .handshake::<_, Bytes>(stream);
+    match timeout(HANDSHAKE_TIMEOUT, handshake).await {
+        Ok(Ok(http2)) => {
+            return Some(Box::new(Connection::new(
+                shared, client, http2, calls, traffic, admission, tables,
+            )));
+        }
+        Ok(Err(why)) => debug!(%from, %why, "HTTP/2 handshake failed"),
+        Err(_) => info!(%from, "closed client connection: the HTTP/2 handshake timed out"),
+    }
+    None
+}
+
+async fn serve_http2(connect: BoxFuture<'static, Option<Box<Connection>>>) {
+    if let Some(mut connection) = connect.await {
+        Repoll::new(connection.serve()).await;
+    }
 }

@@ -13,6 +13,7 @@ mod scrape;
 pub(crate) mod zookeeper;
 
 use self::zookeeper::ZooKeeperMeters;
+use crate::client_memory::ClientMemory;
 use crate::os::process::{DiskSampler, process};
 use api::zookeeper::Figure;
 use base::NodeId;
@@ -44,6 +45,7 @@ pub(crate) struct Metrics {
     leader: Mutex<Option<NodeId>>,
     appends: Histogram,
     checkpoint_files: Histogram,
+    pub(crate) clients: ClientMemory,
     pub(crate) calls: CallMeters,
     pub(crate) recent: Arc<RecentLoad>,
     /// Metrics that queues and connections update directly.
@@ -73,6 +75,7 @@ impl Metrics {
             // The same buckets as etcd: 1 ms, doubled 13 times.
             appends: Histogram::new(exponential_buckets(0.001, 2.0, 14)),
             checkpoint_files: Histogram::new(exponential_buckets(0.001, 2.0, 14)),
+            clients: ClientMemory::of(config),
             calls: CallMeters::new(&recent),
             recent,
             counted: LiveMetrics::default(),
@@ -130,6 +133,8 @@ impl Metrics {
         scrape.add_load(load);
         scrape.add_zookeeper(zookeeper);
         scrape.add_process(process(self.memory_limit), disk);
+        self.counted.client_memory.set(self.clients.used());
+        self.counted.client_memory_max.set(self.clients.limit());
         scrape.add_certificates(&self.certificates);
         let mut text = String::new();
         // Writing to a string never fails.

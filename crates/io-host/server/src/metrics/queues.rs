@@ -77,8 +77,16 @@ live_metrics! {
         pub(crate) connections: Gauge = "trimaran_client_connections",
         /// Maximum number of client connections.
         pub(crate) connections_max: Number = "trimaran_client_connections_max",
-        /// Total number of client connections rejected because of the connection limit.
+        /// Total number of client connections rejected for lack of memory or file descriptors.
         pub(crate) connections_rejected: Counter = "trimaran_client_connections_refused",
+        /// Total number of client connections closed because their memory was needed.
+        pub(crate) connections_evicted: Counter = "trimaran_client_connections_evicted",
+        /// Total number of times a client was slowed down to limit the memory of its requests.
+        pub(crate) connections_throttled: Counter = "trimaran_client_connections_throttled",
+        /// Memory currently charged to clients, in bytes.
+        pub(super) client_memory: Number = "trimaran_client_memory_bytes",
+        /// Current size of the clients' share of the memory limit, in bytes.
+        pub(super) client_memory_max: Number = "trimaran_client_memory_max_bytes",
         /// Total number of audit log lines that were dropped or could not be written.
         pub(crate) audit_lost: Counter = "trimaran_audit_lines_lost",
         /// Number of Consul blocking queries currently waiting.
@@ -221,14 +229,14 @@ impl LiveMetrics {
         self.served.get_or_create(&[("level", level.name())]).inc();
     }
 
-    /// Returns the meter for a budget of size `total` and one kind of caller.
-    pub(crate) fn budget(&self, name: &str, callers: &str, total: usize) -> Meter {
+    /// Returns the meter for a budget and one kind of caller, and the gauge for the budget's size.
+    pub(crate) fn budget(&self, name: &str, callers: &str) -> (Meter, Number) {
         let labels = [("budget", name.to_owned()), ("callers", callers.to_owned())];
-        self.budget_max.get_or_create(&labels).set(total as u64);
-        Meter {
+        let meter = Meter {
             used: self.budget_used.get_or_create(&labels).clone(),
             rejected: self.budget_rejected.get_or_create(&labels).clone(),
-        }
+        };
+        (meter, self.budget_max.get_or_create(&labels).clone())
     }
 
     /// Counts a dropped frame or message.

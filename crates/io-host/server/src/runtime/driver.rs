@@ -152,6 +152,7 @@ impl Driver {
         if now.since(self.viewed_at) >= LaneView::INTERVAL || applied != self.viewed_index {
             self.viewed_at = now;
             self.viewed_index = applied;
+            self.metrics.clients.on_stored(self.lane.stored_bytes());
             let view = LaneView::of(&self.lane, now);
             self.node_view.starter.input(|it, now| it.on_view(now, view));
         }

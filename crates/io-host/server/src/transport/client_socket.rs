@@ -2,10 +2,9 @@
 //! calls.
 
 use super::http2::pings::{GOAWAY_FRAME, Pings};
-use super::slots::ConnectionSlot;
 use super::traffic::Traffic;
 use crate::metrics::Metrics;
-use ingress::authority::{AuthorityRewriter, Seen};
+use ingress::http2::authority::AuthorityRewriter;
 use ingress::sniff::SniffedPrefix;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -23,7 +22,7 @@ const UNAUTHENTICATED_READ_BYTES: usize = 1 << 10;
 /// Maximum bytes of output that a corked socket buffers.
 const COLLECTED_BYTES_MAX: usize = 64 << 10;
 
-/// A socket, the bytes read to detect its protocol, and its connection slot.
+/// A socket, and the bytes read to detect its protocol.
 #[derive(Debug)]
 pub(crate) struct ClientSocket {
     /// A network socket, or the in-memory stream of a network connection's JSON gateway.
@@ -40,8 +39,6 @@ pub(crate) struct ClientSocket {
     /// The metrics to update, or `None` for an in-memory connection.
     pub(crate) metrics: Option<Arc<Metrics>>,
     pub(crate) traffic: Arc<Traffic>,
-    /// The connection slot. Only set for gRPC clients.
-    pub(crate) slot: Option<ConnectionSlot>,
 }
 
 impl ClientSocket {
@@ -117,9 +114,9 @@ impl AsyncRead for ClientSocket {
             let Some(authority) = this.authority.as_mut().filter(|_| bytes > 0) else { break };
             let ready = authority.rewrite(read);
             buffer.set_filled(before + ready);
-            let Seen { calls, pings } = authority.take_seen();
-            this.traffic.on_read(bytes, calls);
-            if (0..pings).any(|_| this.pings.is_too_many(Instant::now())) {
+            let seen = authority.take_seen();
+            this.traffic.on_read(bytes, seen);
+            if (0..seen.pings).any(|_| this.pings.is_too_many(Instant::now())) {
                 this.goaway.get_or_insert(GOAWAY_FRAME);
             }
         }
@@ -177,7 +174,7 @@ impl AsyncWrite for ClientSocket {
             let written = ready!(Pin::new(&mut self.socket).poll_write(context, left))?;
             match left.get(written..) {
                 Some(left) if written > 0 && !left.is_empty() => self.goaway = Some(left),
-                _ => return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into())),
+                _ => return Poll::Ready(Err(io::Error::other("the client sent too many pings"))),
             }
         }
         let flushed = Pin::new(&mut self.socket).poll_flush(context);
@@ -209,7 +206,6 @@ mod tests {
             collected: Vec::new(),
             metrics: None,
             traffic: Arc::default(),
-            slot: None,
         };
         socket.traffic.identify();
         socket.traffic.cork();

@@ -1,5 +1,5 @@
 //! The API-independent layer of client connections: listeners, TLS, connection slots and memory
-//! budgets. Uses `os`, `bounds` and `metrics`.
+//! budgets. Uses `os`, `bounds`, `client_memory` and `metrics`.
 
 pub mod admin_socket;
 pub(crate) mod budget;
@@ -7,6 +7,7 @@ pub(crate) mod certificates;
 pub(crate) mod client_socket;
 
 pub(crate) mod http2;
+pub(crate) mod http_slot;
 pub(crate) mod identity;
 pub(crate) mod listen;
 pub(crate) mod slots;

@@ -1,15 +1,25 @@
-//! Divides the process's file descriptors so that no kind of connection can starve the others. The
-//! kinds are clients, health probes, connections whose protocol is not known yet, and everything
-//! else (mainly peers).
+//! Admits connections, so that no kind of connection can starve the others of file descriptors or
+//! memory. The kinds are clients, probes, connections whose protocol is not known yet, and
+//! everything else (mainly peers).
 
+use super::budget::Reservation;
+use super::budget::share::{ADMINISTRATOR, ALLOWANCE_BYTES, HTTP2_ALLOWANCE_BYTES};
+use super::budget::shedding::{Occupant, Occupants};
+use super::traffic::Traffic;
+use crate::bounds::{
+    DNS_CONNECTION_BYTES, HTTP1_CONNECTION_BYTES, HTTP2_CONNECTION_BYTES, TLS_BYTES,
+    WAITING_CONNECTION_BYTES, ZOOKEEPER_CONNECTION_BYTES,
+};
 use crate::metrics::LiveMetrics;
+use ingress::budget::{Budget, Holder};
 use ingress::evict::EvictOldest;
 use ingress::network::Tally;
 use parking_lot::Mutex;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
+use tracing::warn;
 
 /// Maximum number of client connections, regardless of the open file limit.
 const CLIENTS_MAX: usize = 65_536;
@@ -32,56 +42,85 @@ const RESERVE_PER_ADDRESS: usize = 8;
 pub(crate) struct ConnectionSlots {
     /// Connections whose protocol or first request is not known yet.
     pub(crate) unresponsive: Arc<EvictOldest>,
-    /// Connections that only request health checks, metrics and version information.
+    /// Connections that have not been admitted as clients. They can request health checks, metrics
+    /// and the status, and be told why anything else is rejected.
     pub(crate) probes: Arc<EvictOldest>,
+    pub(crate) occupants: Arc<Occupants>,
     clients: Arc<Mutex<Tally>>,
     clients_max: usize,
+    memory: Arc<Budget>,
+    holder: Holder,
     counted: Arc<LiveMetrics>,
     /// Every connection holds a clone of this sender until it closes.
     _open: mpsc::Sender<()>,
 }
 
-/// One client's slot, released on drop.
+/// The protocol of a client connection, which determines its cost.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Protocol {
+    Http1,
+    Http2,
+    ZooKeeper,
+    Dns,
+}
+
+/// The resource that a rejected connection would have needed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Shortage {
+    Files,
+    Memory,
+}
+
+/// One client's slot and memory, released on drop.
 #[derive(Debug)]
 pub(crate) struct ConnectionSlot {
     from: IpAddr,
+    pub(crate) occupant: Arc<Occupant>,
+    _memory: Reservation,
     of: ConnectionSlots,
 }
 
-/// The role of an HTTP/1 connection, based on its requests so far. A connection only advances
-/// through the variants in order.
-#[derive(Debug)]
-enum Role {
-    Unresponsive,
-    Probe,
-    Client { _slot: ConnectionSlot },
-}
-
-/// The slot of an HTTP/1 connection. Clients, whose requests may block for minutes, are counted
-/// separately from probes, so that neither can evict the other.
-#[derive(Debug)]
-pub(crate) struct Http1Slot {
-    slots: ConnectionSlots,
-    from: IpAddr,
-    role: watch::Sender<Role>,
+impl Protocol {
+    /// Returns the memory that is charged for a connection, including its allowances.
+    pub(crate) const fn bytes(self, is_secure: bool) -> usize {
+        let bytes = match self {
+            Self::Http1 => HTTP1_CONNECTION_BYTES + ALLOWANCE_BYTES,
+            Self::Http2 => HTTP2_CONNECTION_BYTES + HTTP2_ALLOWANCE_BYTES,
+            Self::ZooKeeper => ZOOKEEPER_CONNECTION_BYTES + ALLOWANCE_BYTES,
+            Self::Dns => DNS_CONNECTION_BYTES,
+        };
+        if is_secure { bytes + TLS_BYTES } else { bytes }
+    }
 }
 
 impl ConnectionSlots {
-    /// Creates the slots for a limit of `files` descriptors. The returned channel closes when all
+    /// Creates the slots for a limit of `files` descriptors. Clients are charged to `memory`, and
+    /// all other connections share `unadmitted_bytes`. The returned channel closes when all
     /// connections have ended.
-    pub(crate) fn new(files: u64, counted: &LiveMetrics) -> (Self, mpsc::Receiver<()>) {
+    pub(crate) fn new(
+        files: u64,
+        memory: Arc<Budget>,
+        unadmitted_bytes: usize,
+        counted: &LiveMetrics,
+    ) -> (Self, mpsc::Receiver<()>) {
         let files = usize::try_from(files).unwrap_or(usize::MAX);
-        let few = (files / 16).clamp(4, 1024);
+        // Handshakes, connections that are waiting for one, and probes each get a third.
+        let third = unadmitted_bytes / 3;
+        let few = (files / 16).min(third / (HTTP2_CONNECTION_BYTES + TLS_BYTES)).clamp(4, 1024);
+        let waiting = (files / 8).min(third / WAITING_CONNECTION_BYTES);
         // This includes connections that are waiting for a slot, and unfinished peer handshakes.
         let others = OWN_FILES + files / 8 + files / 16 + 2 * few;
         let clients = files.saturating_sub(others).clamp(1, CLIENTS_MAX);
         counted.connections_max.set(clients as u64);
         let (open, closed) = mpsc::channel(1);
         let slots = Self {
-            unresponsive: Arc::new(EvictOldest::new(few).with_grace(UNRESPONSIVE_GRACE, files / 8)),
+            unresponsive: Arc::new(EvictOldest::new(few).with_grace(UNRESPONSIVE_GRACE, waiting)),
             probes: Arc::new(EvictOldest::new(few)),
+            occupants: Arc::default(),
             clients: Arc::default(),
             clients_max: clients,
+            memory,
+            holder: Holder::Address,
             counted: Arc::new(counted.clone()),
             _open: open,
         };
@@ -93,69 +132,67 @@ impl ConnectionSlots {
         Self {
             unresponsive: Arc::new(EvictOldest::new(ADMINISTRATORS_MAX)),
             probes: Arc::new(EvictOldest::new(ADMINISTRATORS_MAX)),
+            occupants: Arc::default(),
             clients: Arc::default(),
             clients_max: ADMINISTRATORS_MAX,
+            holder: ADMINISTRATOR,
             ..self.clone()
         }
     }
 
-    /// Counts a connection that was closed because no slot was free.
-    pub(crate) fn reject(&self) {
+    /// Counts and logs a client that was turned away.
+    pub(crate) fn reject(&self, from: IpAddr, shortage: Shortage) {
         self.counted.connections_rejected.inc();
+        match shortage {
+            Shortage::Files => {
+                warn!(%from, "rejected client connection: too many connections; raise the open file limit");
+            }
+            Shortage::Memory => {
+                self.memory.meter().rejected.inc();
+                warn!(%from, "rejected client connection: too many connections for the memory limit; add memory or members");
+            }
+        }
     }
 
-    /// Acquires a client slot, if one is free for this address.
-    pub(crate) fn client(&self, from: IpAddr) -> Option<ConnectionSlot> {
+    /// Counts and logs a connection that lost its place among [`Self::unresponsive`].
+    pub(crate) fn on_handshake_evicted(&self, from: IpAddr) {
+        self.counted.connections_rejected.inc();
+        warn!(%from, "closed client connection: too many connections have not sent a request yet");
+    }
+
+    /// Returns an empty reservation for the memory of a connection.
+    pub(crate) fn memory(&self, from: IpAddr, traffic: &Traffic) -> Reservation {
+        self.memory.open(self.holder.clone(), from, Some(&traffic.standing_bytes)).nothing()
+    }
+
+    /// Admits a client whose connection takes `bytes` of memory.
+    pub(crate) fn client(
+        &self,
+        from: IpAddr,
+        bytes: usize,
+        traffic: &Traffic,
+    ) -> Result<ConnectionSlot, Shortage> {
         let mut taken = self.clients.lock();
         let may_use_reserve = taken.of(Some(from.into())) < RESERVE_PER_ADDRESS;
         let reserve = if may_use_reserve { 0 } else { self.clients_max / 8 };
         if taken.all >= self.clients_max - reserve {
-            self.reject();
-            return None;
+            return Err(Shortage::Files);
+        }
+        let mut memory = self.memory(from, traffic);
+        if !memory.try_resize(bytes) {
+            return Err(Shortage::Memory);
         }
         taken.add(Some(from.into()));
         self.counted.connections.inc();
-        Some(ConnectionSlot { from, of: self.clone() })
-    }
-}
-
-impl Http1Slot {
-    pub(crate) fn new(slots: ConnectionSlots, from: IpAddr) -> Self {
-        Self { slots, from, role: watch::Sender::new(Role::Unresponsive) }
-    }
-
-    /// Records a request. Returns false if it needs a client slot and none is free.
-    pub(crate) fn admit(&self, is_client: bool) -> bool {
-        if matches!(*self.role.borrow(), Role::Client { .. }) {
-            return true;
-        }
-        let slot = is_client.then(|| self.slots.client(self.from)).flatten();
-        let is_admitted = slot.is_some() || !is_client;
-        self.role.send_replace(slot.map_or(Role::Probe, |slot| Role::Client { _slot: slot }));
-        is_admitted
-    }
-
-    /// Completes when the connection is evicted in favour of a newer one. Client connections are
-    /// never evicted.
-    pub(crate) async fn evicted(&self) {
-        let Self { slots, from, role } = self;
-        let stays = async |among: &EvictOldest, is_in: fn(&Role) -> bool| {
-            let mut role = role.subscribe();
-            let is_there = is_in(&role.borrow());
-            let left = async { drop(role.wait_for(|role| !is_in(role)).await) };
-            !is_there || among.run(*from, left).await.is_some()
-        };
-        if stays(&slots.unresponsive, |role| matches!(role, Role::Unresponsive)).await
-            && stays(&slots.probes, |role| matches!(role, Role::Probe)).await
-        {
-            std::future::pending().await
-        }
+        let occupant = self.occupants.add(from, &traffic.standing_bytes);
+        Ok(ConnectionSlot { from, occupant, _memory: memory, of: self.clone() })
     }
 }
 
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         self.of.counted.connections.dec();
+        self.of.occupants.remove(&self.occupant);
         self.of.clients.lock().remove(Some(self.from.into()));
     }
 }
@@ -163,9 +200,18 @@ impl Drop for ConnectionSlot {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::transport::budget::budgets::Budgets;
 
     fn slots_for(clients_max: usize) -> ConnectionSlots {
-        ConnectionSlots { clients_max, ..ConnectionSlots::new(0, &LiveMetrics::default()).0 }
+        let memory = Budgets::unlimited().connections;
+        ConnectionSlots {
+            clients_max,
+            ..ConnectionSlots::new(0, memory, 0, &LiveMetrics::default()).0
+        }
+    }
+
+    fn admit(slots: &ConnectionSlots, from: impl Into<IpAddr>) -> Option<ConnectionSlot> {
+        slots.client(from.into(), 1, &Traffic::default()).ok()
     }
 
     /// Regression test: one machine that opened connections without logging in could lock out
@@ -174,7 +220,7 @@ mod tests {
     fn one_address_cannot_take_all_slots() {
         let slots = slots_for(160);
         let take_all =
-            |last| Vec::from_iter(std::iter::from_fn(|| slots.client([10, 0, 0, last].into())));
+            |last| Vec::from_iter(std::iter::from_fn(|| admit(&slots, [10u8, 0, 0, last])));
         let mut taken = [1, 2, 3, 4, 5].map(take_all);
         assert_eq!(taken.each_ref().map(Vec::len), [140, 8, 8, 4, 0]);
         taken[0].clear();
@@ -184,7 +230,7 @@ mod tests {
     #[test]
     fn the_addresses_of_one_ipv6_network_get_no_reserved_slots() {
         let slots = slots_for(160);
-        let take = |n: u16| slots.client([0x2001, 0xdb8, 0, 0, 0, 0, 0, n].into());
+        let take = |n: u16| admit(&slots, [0x2001, 0xdb8, 0, 0, 0, 0, 0, n]);
         let taken: Vec<_> = (0..).map_while(take).collect();
         assert_eq!(taken.len(), 140);
     }

@@ -1,13 +1,10 @@
-//! State shared between a client's socket and the task that serves it: the bytes transferred, and
-//! whether reading is paused.
-//!
-//! The HTTP/2 library accepts calls even while it cannot write their responses. The socket
-//! therefore stops reading when too many calls have arrived since the output was last drained.
+//! State shared between a client's socket and the task that serves it: the bytes transferred, the
+//! memory held, and whether reading is paused.
 
+use ingress::http2::authority::Seen;
+use ingress::http2::{CALL_STATE_BYTES, ReadPacer};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
-
-/// An upper bound on the size of a response's headers and error message.
-const RESPONSE_HEAD_BYTES: usize = 1 << 10;
 
 /// The number of backlogged calls at which reading pauses, for authenticated and unauthenticated
 /// connections.
@@ -19,11 +16,9 @@ const UNAUTHENTICATED_CALLS_MAX: usize = 16;
 pub(crate) struct Traffic {
     read: AtomicUsize,
     written: AtomicUsize,
-    /// True if the last write would have blocked.
-    blocked: AtomicBool,
-    /// The estimated size of the response headers queued behind a blocked write, in bytes.
-    backlog: AtomicUsize,
-    paused: AtomicBool,
+    pacer: ReadPacer,
+    /// The memory that the connection, its streams and its watches hold while it is idle.
+    pub(crate) standing_bytes: Arc<AtomicUsize>,
     identified: AtomicBool,
     /// True while the socket buffers output instead of writing it.
     corked: AtomicBool,
@@ -32,6 +27,17 @@ pub(crate) struct Traffic {
 }
 
 impl Traffic {
+    /// Returns the counters for this connection's gateway, whose memory counts as this
+    /// connection's.
+    pub(crate) fn of_gateway(&self) -> Self {
+        Self { standing_bytes: Arc::clone(&self.standing_bytes), ..Self::default() }
+    }
+
+    /// See [`ReadPacer::backlog`].
+    pub(crate) fn backlog(&self) -> usize {
+        self.pacer.backlog()
+    }
+
     /// Returns the number of bytes read so far.
     pub(crate) fn read(&self) -> usize {
         self.read.load(Relaxed)
@@ -44,7 +50,7 @@ impl Traffic {
 
     /// Returns true if output is blocked because the client is not reading.
     pub(crate) fn is_blocked(&self) -> bool {
-        self.blocked.load(Relaxed)
+        self.pacer.is_blocked()
     }
 
     /// Returns true if the connection has had an authenticated caller.
@@ -79,39 +85,31 @@ impl Traffic {
         self.collected.store(true, Relaxed);
     }
 
-    /// Records a read of `bytes` bytes that started `calls` calls.
-    pub(crate) fn on_read(&self, bytes: usize, calls: usize) {
+    /// Records a read of `bytes` bytes, in which these frames started.
+    pub(crate) fn on_read(&self, bytes: usize, seen: Seen) {
         self.read.store(self.read().wrapping_add(bytes), Relaxed);
-        self.backlog.store(self.backlog.load(Relaxed) + calls * RESPONSE_HEAD_BYTES, Relaxed);
+        self.pacer.on_read(seen);
     }
 
     /// Records a write or flush. `bytes` is `None` if it would have blocked.
     pub(crate) fn on_write(&self, bytes: Option<usize>) {
-        self.blocked.store(bytes.is_none(), Relaxed);
-        let bytes = bytes.unwrap_or_default();
-        self.written.store(self.written().wrapping_add(bytes), Relaxed);
-        self.backlog.store(self.backlog.load(Relaxed).saturating_sub(bytes), Relaxed);
+        self.written.store(self.written().wrapping_add(bytes.unwrap_or_default()), Relaxed);
+        self.pacer.on_write(bytes);
     }
 
     /// Pauses reading if the backlog is too long. Returns true if reading is paused.
     pub(crate) fn maybe_pause(&self) -> bool {
-        let pauses = self.is_backlog_full();
-        self.paused.store(pauses, Relaxed);
-        pauses
+        self.pacer.maybe_pause(self.backlog_bytes_max())
     }
 
     /// Called at the end of each poll of the connection. Returns true if reading was paused and can
     /// now resume.
     pub(crate) fn maybe_resume(&self) -> bool {
-        if !self.is_blocked() {
-            self.backlog.store(0, Relaxed);
-        }
-        self.paused.load(Relaxed) && !self.is_backlog_full() && self.paused.swap(false, Relaxed)
+        self.pacer.maybe_resume(self.backlog_bytes_max())
     }
 
-    fn is_backlog_full(&self) -> bool {
-        let calls = if self.is_identified() { CALLS_MAX } else { UNAUTHENTICATED_CALLS_MAX };
-        self.backlog.load(Relaxed) > calls * RESPONSE_HEAD_BYTES
+    fn backlog_bytes_max(&self) -> usize {
+        CALL_STATE_BYTES * if self.is_identified() { CALLS_MAX } else { UNAUTHENTICATED_CALLS_MAX }
     }
 }
 
@@ -123,11 +121,11 @@ mod tests {
     fn reading_pauses_while_writes_are_blocked_and_many_calls_are_pending() {
         let traffic = Traffic::default();
         traffic.on_write(None);
-        traffic.on_read(1000, UNAUTHENTICATED_CALLS_MAX + 1);
+        traffic.on_read(1000, Seen { calls: UNAUTHENTICATED_CALLS_MAX + 1, ..Seen::default() });
         assert!(traffic.maybe_pause() && !traffic.maybe_resume());
         traffic.identify();
         assert!(traffic.maybe_resume());
-        traffic.on_read(1000, CALLS_MAX);
+        traffic.on_read(1000, Seen { calls: CALLS_MAX, ..Seen::default() });
         assert!(traffic.maybe_pause() && !traffic.maybe_resume());
         traffic.on_write(Some(0));
         assert!(traffic.maybe_resume() && !traffic.maybe_pause());

@@ -78,14 +78,13 @@ impl Watchdog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metrics::LiveMetrics;
-    use crate::transport::budget::share::Budgets;
+    use crate::transport::budget::budgets::Budgets;
     use std::future::poll_fn;
     use tokio::time::timeout;
 
     #[tokio::test(start_paused = true)]
     async fn unread_small_response_times_out_its_connection() {
-        let budgets = Budgets::new(&LiveMetrics::default(), 1 << 20);
+        let budgets = Budgets::unlimited();
         let traffic = Arc::default();
         let shares = Shares::new(budgets.into(), Arc::clone(&traffic));
         let mut watchdog = Watchdog::new();

@@ -207,18 +207,25 @@ fn an_unauthenticated_caller_is_rejected_before_a_large_message_is_buffered() {
 
 /// Regression test: every stream of a connection could buffer 2 MiB of a message that never ended.
 #[test]
-fn unfinished_messages_are_rejected_beyond_the_per_connection_limit() {
+fn a_connection_with_many_unfinished_messages_is_throttled() {
     let world = World::new("unfinished", 1);
     world.ready();
     let message = frame(&put("k", &"v".repeat(MIB)));
-    world.run(async {
+    let (mut client, _open) = world.run(async {
         let mut client = connect(&world).await;
         let calls = (0..100).map(|_| begin(&mut client, head(PUT, &[]), message.slice(..MIB)));
-        let (responses, _open): (Vec<_>, Vec<_>) = calls.unzip();
-        let rejected = select_all(responses.into_iter().map(|it| Box::pin(outcome(it)))).await;
-        assert_eq!(rejected.0.text, "etcdserver: too many requests");
+        let open = Vec::from_iter(calls);
+        (client, open)
+    });
+    let give_up = std::time::Instant::now() + crate::world::LONG;
+    while world.get_page("/metrics").1.contains("trimaran_client_connections_throttled_total 0") {
+        assert!(std::time::Instant::now() < give_up, "it is never throttled");
+    }
+    world.run(async {
+        assert_served(&call(&mut client, PUT, frame(&put("small", "v"))).await, 1);
         assert_served(&call(&mut connect(&world).await, PUT, message.clone()).await, 1);
     });
+    assert!(used(&world, "calls") < 64 * MIB);
 }
 
 /// Regression test: small responses were queued in the HTTP/2 library without being charged to a
@@ -279,7 +286,7 @@ fn watches_are_rejected_beyond_the_per_connection_limit() {
 #[test]
 #[ignore = "long"]
 fn a_stream_whose_queued_events_exceed_its_limit_ends_and_can_be_resumed() {
-    let world = World::new("watch-overflow", 1);
+    let world = World::with_memory("watch-overflow", 128 << 20);
     world.ready();
     let operation =
         |n| wire::RequestOp { request: Some(Operation::RequestPut(put(&format!("a{n}"), "v"))) };
@@ -296,20 +303,6 @@ fn a_stream_whose_queued_events_exceed_its_limit_ends_and_can_be_resumed() {
         for _ in 0..100 {
             assert_served(&call(&mut client, TXN, frame(&txn)).await, 0);
         }
-        // Use up most of the connection's share with watches on large keys.
-        let (response, mut large) = begin(&mut client, head(WATCH, &[]), Bytes::new());
-        let mut responses = response.await.unwrap().into_body();
-        let mut read = BytesMut::new();
-        loop {
-            large.send_data(frame(&create(&"k".repeat(MIB))), false).unwrap();
-            if next::<wire::WatchResponse>(&mut responses, &mut read).await.canceled {
-                break;
-            }
-        }
-        let cancel = RequestUnion::CancelRequest(wire::WatchCancelRequest { watch_id: 0 });
-        large.send_data(frame(&wire::WatchRequest { request_union: Some(cancel) }), false).unwrap();
-        next::<wire::WatchResponse>(&mut responses, &mut read).await;
-
         let watches = (0..64).flat_map(from_the_start).collect();
         let (slow, _requests) = begin(&mut client, head(WATCH, &[]), watches);
         let ended = outcome(slow).await;

@@ -74,7 +74,12 @@ pub(crate) fn parse(
     let endpoint = endpoint
         .connect_timeout(timeouts.dial)
         .http2_keep_alive_interval(PING_INTERVAL)
-        .keep_alive_timeout(PING_TIMEOUT);
+        .keep_alive_timeout(PING_TIMEOUT)
+        // The HTTP/2 library closes a connection whose small unread messages take up more than half
+        // of this window. With the largest window, a stream that is not read just stops.
+        .initial_connection_window_size(i32::MAX.cast_unsigned())
+        // Late responses to cancelled calls must not close the connection either.
+        .http2_max_local_error_reset_streams(None);
     let security = match &transport.security {
         None if scheme == "https" && transport.detour.is_none() => {
             Some(Security::new(Options::default()).map_err(|why| bad(&why.to_string()))?)

@@ -3,10 +3,14 @@
 //! The limits are dynamic thresholds (Choudhury and Hahne, 1998): each party may hold a multiple of
 //! what is still free. A single busy client can therefore use most of an idle node, while some
 //! capacity always remains for the next client.
+//!
+//! Several budgets can draw on one [`Capacity`]. The thresholds apply to each budget separately, so
+//! a party that has used up its share of one budget can still use the others.
 
+use super::usage::{Lifetime, Usage};
 use crate::network::Network;
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use std::collections::{HashMap, VecDeque};
@@ -29,6 +33,11 @@ pub struct Limit {
     pub connection: usize,
 }
 
+impl Limit {
+    /// The limit of a budget that is only bounded by its [`Capacity`].
+    pub const NONE: Self = Self { total: usize::MAX, connection: usize::MAX };
+}
+
 /// The metrics of one budget.
 #[derive(Clone, Debug, Default)]
 pub struct Meter {
@@ -38,22 +47,47 @@ pub struct Meter {
     pub rejected: Counter,
 }
 
+/// A total that is shared by several budgets, and that can change at any time.
+#[derive(Debug)]
+pub struct Capacity {
+    usage: Usage,
+    holdings: Mutex<Holdings>,
+}
+
 /// A limited resource of a node or proxy, which is shared among its clients.
 #[derive(Debug)]
 pub struct Budget {
+    capacity: Arc<Capacity>,
+    lifetime: Lifetime,
     limit: Limit,
-    /// The total reserved amount. Only modified while `holdings` is locked.
+    /// The total reserved amount. Only modified while the holdings are locked.
     used: AtomicUsize,
-    holdings: Mutex<Holdings>,
     meter: Meter,
 }
 
+/// The reservations of all budgets that share a capacity.
 #[derive(Debug, Default)]
 struct Holdings {
-    /// The amount held by each party. Parties that hold nothing have no entry.
-    held: HashMap<Party, usize>,
+    /// The amount held by each party, by [`Budget::id`]. Parties that hold nothing have no entry.
+    held: HashMap<(usize, Party), usize>,
     /// The waiting reservations, oldest first. There is at most one per account.
     waiting: VecDeque<Waiter>,
+}
+
+/// Who an account belongs to.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Holder {
+    /// An authenticated user.
+    User(Bytes),
+    /// A caller without a user. All such callers at one address count as a single user.
+    Anonymous,
+    /// Any number of users at one address, as behind a connection or in a proxy.
+    Address,
+    /// An administrator, who must be served even when clients have exhausted the budget.
+    Administrator {
+        /// The amount that always counts as free.
+        reserve: usize,
+    },
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -62,6 +96,7 @@ enum Party {
     /// All anonymous callers at one address, which count as a single user.
     Anonymous(Network),
     Address(Network),
+    Administrators,
 }
 
 #[derive(Debug)]
@@ -75,9 +110,13 @@ struct Waiter {
 #[derive(Debug)]
 pub struct Account {
     budget: Arc<Budget>,
-    /// The user, or `None` in a proxy, which does not identify its callers.
+    /// The parties whose thresholds apply to this account.
     user: Option<Party>,
-    address: Party,
+    address: Option<Party>,
+    /// See [`Holder::Administrator`].
+    reserve: usize,
+    /// See [`Budget::open`].
+    standing: Option<Arc<AtomicUsize>>,
     /// The amount held by this account. Only modified while the holdings are locked.
     held: AtomicUsize,
     /// Held by the account's reservation that is in the budget's wait queue. Its other reservations
@@ -92,27 +131,96 @@ pub struct Reservation {
     amount: usize,
 }
 
+impl Capacity {
+    /// Creates a capacity with nothing reserved.
+    #[must_use]
+    pub fn new(total: usize) -> Arc<Self> {
+        let usage = Usage { total: total.into(), ..Usage::default() };
+        Arc::new(Self { usage, holdings: Mutex::default() })
+    }
+
+    /// Changes the total. Existing reservations are kept, even if they exceed it.
+    pub fn resize(&self, total: usize) {
+        if self.usage.total.swap(total, Relaxed) < total {
+            Holdings::grant(self.holdings.lock());
+        }
+    }
+
+    /// Returns the amount that is reserved from all budgets.
+    pub fn used(&self) -> usize {
+        self.usage.used()
+    }
+
+    /// Returns how much must be taken away from standing reservations. This is zero until they
+    /// hold seven eighths of the total, so that clients are not evicted right after they were
+    /// admitted.
+    pub fn standing_excess(&self) -> usize {
+        self.usage.standing_excess()
+    }
+}
+
 impl Budget {
-    /// Creates a budget with nothing reserved.
+    /// Creates a budget that shares its capacity with no other.
     #[must_use]
     pub fn new(limit: Limit, meter: Meter) -> Arc<Self> {
-        Arc::new(Self { limit, used: AtomicUsize::new(0), holdings: Mutex::default(), meter })
+        Self::within(&Capacity::new(limit.total), Lifetime::Transient, limit, meter)
+    }
+
+    /// Creates a budget that draws on `capacity`, up to `limit`.
+    #[must_use]
+    pub fn within(
+        capacity: &Arc<Capacity>,
+        lifetime: Lifetime,
+        limit: Limit,
+        meter: Meter,
+    ) -> Arc<Self> {
+        Arc::new(Self { capacity: Arc::clone(capacity), lifetime, limit, used: 0.into(), meter })
     }
 
     /// Opens an account for a connection from `address`.
     pub fn account(self: &Arc<Self>, user: Option<&Bytes>, address: IpAddr) -> Arc<Account> {
-        let user = user.cloned().map_or(Party::Anonymous(address.into()), Party::User);
-        self.open(Some(user), address)
+        self.open(user.cloned().map_or(Holder::Anonymous, Holder::User), address, None)
     }
 
     /// Like [`Self::account`], but without a per-user limit.
     pub fn address_account(self: &Arc<Self>, address: IpAddr) -> Arc<Account> {
-        self.open(None, address)
+        self.open(Holder::Address, address, None)
     }
 
-    /// Returns the total size of the budget.
-    pub const fn total(&self) -> usize {
-        self.limit.total
+    /// Opens an account. If the budget is a standing one, the account's reservations are added to
+    /// `standing`, which tells how much closing the connection would free.
+    pub fn open(
+        self: &Arc<Self>,
+        holder: Holder,
+        address: IpAddr,
+        standing: Option<&Arc<AtomicUsize>>,
+    ) -> Arc<Account> {
+        let network = Some(Party::Address(address.into()));
+        let (user, address, reserve) = match holder {
+            Holder::User(name) => (Some(Party::User(name)), network, 0),
+            Holder::Anonymous => (Some(Party::Anonymous(address.into())), network, 0),
+            Holder::Address => (None, network, 0),
+            Holder::Administrator { reserve } => (Some(Party::Administrators), None, reserve),
+        };
+        Arc::new(Account {
+            budget: Arc::clone(self),
+            user,
+            address,
+            reserve,
+            standing: standing.filter(|_| self.lifetime == Lifetime::Standing).cloned(),
+            held: AtomicUsize::new(0),
+            turn: tokio::sync::Mutex::new(()),
+        })
+    }
+
+    /// Returns the size that the budget has while no other budget uses its capacity.
+    pub fn total(&self) -> usize {
+        self.limit.total.min(self.capacity.usage.total_for(self.lifetime))
+    }
+
+    /// Returns the capacity that this budget draws on.
+    pub fn capacity(&self) -> &Capacity {
+        &self.capacity
     }
 
     /// Returns the budget's metrics.
@@ -120,14 +228,18 @@ impl Budget {
         &self.meter
     }
 
-    fn open(self: &Arc<Self>, user: Option<Party>, address: IpAddr) -> Arc<Account> {
-        Arc::new(Account {
-            budget: Arc::clone(self),
-            user,
-            address: Party::Address(address.into()),
-            held: AtomicUsize::new(0),
-            turn: tokio::sync::Mutex::new(()),
-        })
+    fn free(&self) -> usize {
+        let own = self.limit.total.saturating_sub(self.used.load(Relaxed));
+        own.min(self.capacity.usage.free_for(self.lifetime))
+    }
+
+    fn holdings(&self) -> MutexGuard<'_, Holdings> {
+        self.capacity.holdings.lock()
+    }
+
+    /// Distinguishes this budget from the others that share its capacity.
+    fn id(&self) -> usize {
+        std::ptr::from_ref(self).addr()
     }
 }
 
@@ -135,7 +247,7 @@ impl Account {
     /// Returns the maximum amount charged for a single item. Larger items are capped at this, so
     /// that they neither wait forever nor exhaust the budget for others.
     pub fn item_max(&self) -> usize {
-        self.budget.limit.total / 8
+        self.budget.total() / 8
     }
 
     /// Returns an empty reservation that can be resized later.
@@ -157,7 +269,7 @@ impl Account {
         let _turn = self.turn.lock().await;
         let (granted, reservation) = oneshot::channel();
         {
-            let mut holdings = self.budget.holdings.lock();
+            let mut holdings = self.budget.holdings();
             if self.fits(&holdings, amount) {
                 self.book(&mut holdings, 0, amount);
                 return Some(Reservation { account: Arc::clone(self), amount });
@@ -170,15 +282,22 @@ impl Account {
 
     /// Returns true if this account cannot reserve anything more.
     pub fn is_full(&self) -> bool {
-        let Limit { total, connection } = self.budget.limit;
-        let is_idle = self.budget.used.load(Relaxed) < connection.min(total / 4);
-        !is_idle && !self.fits(&self.budget.holdings.lock(), 1)
+        let budget = &self.budget;
+        let is_idle = budget.used.load(Relaxed) < budget.limit.connection.min(budget.free() / 3);
+        !is_idle && !self.fits(&budget.holdings(), 1)
+    }
+
+    /// Returns true if this account holds more than `1 / divisor` of what its user and address have
+    /// left. Reservations fail once it holds as much as they have left.
+    pub fn holds_more_than(&self, divisor: usize) -> bool {
+        let held = self.held.load(Relaxed);
+        held > 0 && held > self.headroom(&self.budget.holdings()) / divisor
     }
 
     /// Returns true if this account holds capacity that other connections of the same user or
     /// address may be waiting for.
     pub fn is_scarce(&self) -> bool {
-        self.held.load(Relaxed) > 0 && self.headroom(&self.budget.holdings.lock()) < self.item_max()
+        self.held.load(Relaxed) > 0 && self.headroom(&self.budget.holdings()) < self.item_max()
     }
 
     /// Counts a call that was rejected or aborted because of this budget.
@@ -188,13 +307,13 @@ impl Account {
 
     /// Returns how much more this account's user and address may reserve.
     fn headroom(&self, holdings: &Holdings) -> usize {
-        let free = self.budget.limit.total.saturating_sub(self.budget.used.load(Relaxed));
-        let of = |party, factor: usize| {
-            let held = holdings.held.get(party).copied().unwrap_or_default();
+        let free = self.budget.free().max(self.reserve);
+        let of = |party: &Option<Party>, factor: usize| {
+            let Some(party) = party.clone() else { return usize::MAX };
+            let held = holdings.held.get(&(self.budget.id(), party)).copied().unwrap_or_default();
             factor.saturating_mul(free).saturating_sub(held) / (factor + 1)
         };
-        let of_user = self.user.as_ref().map_or(usize::MAX, |user| of(user, USER_FACTOR));
-        of_user.min(of(&self.address, ADDRESS_FACTOR))
+        of(&self.user, USER_FACTOR).min(of(&self.address, ADDRESS_FACTOR))
     }
 
     /// Returns true if `amount` can be reserved. A connection must leave at least as much for its
@@ -210,12 +329,21 @@ impl Account {
         let change = |count: &AtomicUsize| count.store(count.load(Relaxed) + to - from, Relaxed);
         change(&self.held);
         change(&self.budget.used);
+        change(&self.budget.capacity.usage.used);
+        if self.budget.lifetime == Lifetime::Standing {
+            change(&self.budget.capacity.usage.standing);
+        }
+        if let Some(standing) = &self.standing {
+            // The accounts of one connection can belong to different capacities, and locks.
+            standing.fetch_add(to.wrapping_sub(from), Relaxed);
+        }
         self.budget.meter.used.set(self.budget.used.load(Relaxed) as u64);
-        for party in self.user.iter().chain([&self.address]) {
-            let held = holdings.held.entry(party.clone()).or_default();
+        for party in self.user.iter().chain(&self.address) {
+            let key = (self.budget.id(), party.clone());
+            let held = holdings.held.entry(key.clone()).or_default();
             *held = *held + to - from;
             if *held == 0 {
-                holdings.held.remove(party);
+                holdings.held.remove(&key);
             }
         }
     }
@@ -235,7 +363,7 @@ impl Reservation {
             self.resize(amount);
             return true;
         }
-        let mut holdings = self.account.budget.holdings.lock();
+        let mut holdings = self.account.budget.holdings();
         let fits = self.account.fits(&holdings, amount - self.amount);
         if fits {
             self.account.book(&mut holdings, self.amount, amount);
@@ -251,34 +379,35 @@ impl Reservation {
         if before == amount {
             return;
         }
-        let mut holdings = self.account.budget.holdings.lock();
+        let mut holdings = self.account.budget.holdings();
         self.account.book(&mut holdings, before, amount);
-        let granted = if amount < before { holdings.grant() } else { Vec::new() };
-        drop(holdings);
-        for Waiter { account, amount, granted } in granted {
-            // If the waiter was just cancelled, dropping the reservation releases it again.
-            let _ = granted.send(Reservation { account, amount });
+        if amount < before {
+            Holdings::grant(holdings);
         }
     }
 }
 
 impl Holdings {
-    /// Grants every waiting reservation that fits. A reservation that does not fit does not block
-    /// other accounts.
-    fn grant(&mut self) -> Vec<Waiter> {
+    /// Grants every waiting reservation that fits, and releases the lock. A reservation that does
+    /// not fit does not block other accounts.
+    fn grant(mut holdings: MutexGuard<'_, Self>) {
         let mut granted = Vec::new();
-        for waiter in std::mem::take(&mut self.waiting) {
+        for waiter in std::mem::take(&mut holdings.waiting) {
             if waiter.granted.is_closed() {
                 continue;
             }
-            if waiter.account.fits(self, waiter.amount) {
-                waiter.account.book(self, 0, waiter.amount);
+            if waiter.account.fits(&holdings, waiter.amount) {
+                waiter.account.book(&mut holdings, 0, waiter.amount);
                 granted.push(waiter);
             } else {
-                self.waiting.push_back(waiter);
+                holdings.waiting.push_back(waiter);
             }
         }
-        granted
+        drop(holdings);
+        for Waiter { account, amount, granted } in granted {
+            // If the waiter was just cancelled, dropping the reservation releases it again.
+            let _ = granted.send(Reservation { account, amount });
+        }
     }
 }
 
@@ -317,7 +446,7 @@ mod tests {
         assert_eq!(take_all(|n| account(&budget, "ann", n as u8)).len(), TOTAL / 3 * 2);
         assert_eq!(take_all(|_| account(&budget, "", 1)).len(), TOTAL / 3 * 2);
         assert_eq!(take_all(|n| account(&budget, &n.to_string(), 1)).len(), TOTAL / 8 * 7);
-        assert!(budget.holdings.lock().held.is_empty() && budget.meter.used.get() == 0);
+        assert!(budget.holdings().held.is_empty() && budget.meter.used.get() == 0);
     }
 
     #[test]

@@ -3,6 +3,10 @@
 
 mod account;
 mod pool;
+#[cfg(test)]
+mod tests;
+mod usage;
 
-pub use account::{Account, Budget, Limit, Meter, Reservation};
+pub use account::{Account, Budget, Capacity, Holder, Limit, Meter, Reservation};
 pub use pool::{Charge, Owner, Pool, guarded};
+pub use usage::Lifetime;

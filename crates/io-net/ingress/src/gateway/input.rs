@@ -3,9 +3,9 @@
 use super::allowance::{Allowance, Reserved};
 use super::methods::JsonMethod;
 use crate::budget::guarded;
+use crate::http2::Inflow;
 use bytes::{Buf, Bytes};
-use futures_util::stream::{BoxStream, StreamExt, poll_fn};
-use h2::RecvStream;
+use futures_util::stream::{BoxStream, StreamExt};
 use http_body_util::BodyExt;
 use proto::cause::Cause;
 use std::time::Duration;
@@ -30,17 +30,10 @@ impl RequestBody {
         Self(body.into_data_stream().map(Result::ok).boxed())
     }
 
-    /// Wraps the body of an HTTP/2 request. Flow control capacity is released as chunks are
-    /// consumed.
+    /// Wraps the body of an HTTP/2 request.
     #[must_use]
-    pub fn of_http2(mut body: RecvStream) -> Self {
-        let pieces = poll_fn(move |context| {
-            body.poll_data(context).map_ok(|piece| {
-                let _ = body.flow_control().release_capacity(piece.len());
-                piece
-            })
-        });
-        Self(pieces.map(Result::ok).boxed())
+    pub fn of_http2(body: Inflow) -> Self {
+        Self(body.map(Result::ok).boxed())
     }
 
     /// Returns the next chunk, `None` at the end of the body, or `Some(None)` if the body was

@@ -26,11 +26,15 @@ use tokio::io::{DuplexStream, duplex};
 use tokio::sync::Mutex;
 use tonic::Status;
 
-/// The buffer size of the in-memory connection in each direction, and its flow control windows for
-/// responses.
-const PIPE_BYTES: usize = 64 << 10;
-const STREAM_WINDOW_BYTES: u32 = 64 << 10;
-const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
+/// The buffer size of the in-memory connection in each direction, and the flow control window for
+/// the responses of one call. They are small, because the host's fixed charges must cover them.
+const PIPE_BYTES: usize = 16 << 10;
+const STREAM_WINDOW_BYTES: u32 = 16 << 10;
+/// All calls together cannot fill this window, so an unread call does not block the others.
+const CONNECTION_WINDOW_BYTES: u32 = 1 << 30;
+
+/// The memory of the in-memory connection, with both of its ends. The host must charge it.
+pub const CONNECTION_BYTES: usize = 96 << 10;
 
 /// The JSON gateway for one client connection.
 pub struct Gateway {
@@ -105,7 +109,7 @@ impl Gateway {
         }
         let (near, far) = duplex(PIPE_BYTES);
         (self.serve_grpc)(far);
-        let mut builder = h2::client::Builder::new();
+        let mut builder = crate::http2::client();
         builder
             .initial_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);

@@ -137,6 +137,8 @@ statuses! {
     /// Too many requests are in flight. The etcd server sends this message with code `Unknown`, but
     /// its clients expect this code.
     TOO_MANY_REQUESTS = ResourceExhausted as TooManyRequests, "too many requests";
+    /// The member has no memory or file descriptor for another connection. Not in etcd.
+    TOO_MANY_CONNECTIONS = Unavailable as Declined, "too many connections: this member is at its limit; retry later or use another member";
     /// No leader is known.
     NO_LEADER = Unavailable as NoLeader, "no leader";
     /// This member cannot confirm that its permissions are up to date. Not in etcd. The etcd Go

@@ -38,8 +38,6 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 
-/// Maximum total size of the lines queued for the writer thread.
-const WAITING_BYTES_MAX: usize = 32 << 20;
 /// Maximum number of key ranges listed in one line. `NAME_BYTES_MAX` limits the length of each
 /// name.
 const KEYS_MAX: usize = 16;
@@ -53,6 +51,8 @@ pub(crate) struct Audit {
     /// Bounded by `waiting_bytes`.
     lines: Sender<String>,
     waiting_bytes: Arc<AtomicUsize>,
+    /// Lines are dropped while this many bytes are waiting for the disk.
+    waiting_bytes_max: usize,
     lost: Arc<Lost>,
     budget: Mutex<LineBudget>,
 }
@@ -138,13 +138,14 @@ impl Audit {
         policy: AuditConfig,
         authenticator: Arc<Authenticator>,
         all: Counter,
+        waiting_bytes_max: usize,
     ) -> Result<Self, ServerError> {
         let file = policy.file.as_ref().map(|path| {
             let open = LogFile::open(path.clone());
             open.map_err(|why| ServerError::Audit { path: path.clone(), why })
         });
         let file = file.transpose()?;
-        let (audit, written) = Self::new(policy, authenticator, all);
+        let (audit, written) = Self::new(policy, authenticator, all, waiting_bytes_max);
         let lost = Arc::clone(&audit.lost);
         let waiting_bytes = Arc::clone(&audit.waiting_bytes);
         let lines = written.into_iter().inspect(move |line| {
@@ -162,12 +163,16 @@ impl Audit {
         policy: AuditConfig,
         authenticator: Arc<Authenticator>,
         all: Counter,
+        waiting_bytes_max: usize,
     ) -> (Self, Receiver<String>) {
         let (lines, written) = channel();
         let lost = Arc::new(Lost { unreported: AtomicU64::new(0), all });
         let waiting_bytes = Arc::default();
         let budget = Mutex::default();
-        (Self { policy, authenticator, lines, waiting_bytes, lost, budget }, written)
+        (
+            Self { policy, authenticator, lines, waiting_bytes, waiting_bytes_max, lost, budget },
+            written,
+        )
     }
 
     /// Returns the lease that `request` revokes, if the audit record needs the lease's keys.
@@ -320,7 +325,7 @@ impl Audit {
     /// Builds a line and queues it for writing, charging it to `source`. The closure receives the
     /// number of lines lost since the previous line.
     fn queue(&self, source: Option<&Source>, line: impl FnOnce(u64) -> String) {
-        if self.waiting_bytes.load(Ordering::Relaxed) >= WAITING_BYTES_MAX {
+        if self.waiting_bytes.load(Ordering::Relaxed) >= self.waiting_bytes_max {
             return self.lost.add();
         }
         let line = || line(self.lost.unreported.swap(0, Ordering::Relaxed));
@@ -710,7 +715,12 @@ mod tests {
 
     fn audit_with(policy: AuditConfig) -> (Arc<Audit>, Receiver<String>) {
         let authenticator = Authenticator::new(base::ClusterId(7), &Default::default()).unwrap();
-        let (audit, written) = Audit::new(policy, Arc::new(authenticator), Counter::default());
+        let (audit, written) = Audit::new(
+            policy,
+            Arc::new(authenticator),
+            Counter::default(),
+            crate::bounds::AUDIT_BYTES_MAX,
+        );
         (Arc::new(audit), written)
     }
 

@@ -13,7 +13,8 @@ use crate::frontend::grpc::trailers;
 use crate::lane::watch_pacer::PacedWaker;
 use crate::lane::watch_queue::{WatchPayload, WatchQueue, WatchUpdate};
 use crate::os::clock;
-use crate::transport::budget::pool::{Charge, Pool};
+use crate::transport::budget::pool::Charge;
+use crate::transport::budget::share::Share;
 use api::etcd::error::{Code, Status};
 use api::etcd::watch::encoded_events::{EncodedEvents, Response};
 use api::etcd::watch::{StreamOut, WatchEvent, WatchStream, end_of_stream, watch_bytes};
@@ -52,10 +53,10 @@ pub(in crate::frontend) fn serve(
     dispatcher: &Dispatcher,
     converters: Arc<Converters>,
     call: Call,
-    pool: &Arc<Pool>,
+    share: &Share,
     requests: MessageStream,
 ) -> http::Response<ResponseBody> {
-    let (events, updates) = WatchQueue::new(Some(Arc::clone(pool)));
+    let (events, updates) = WatchQueue::new(Some(Arc::clone(&share.events)));
     dispatcher.metrics().counted.streams.inc();
     trailers::response(WatchBody {
         dispatcher: dispatcher.clone(),
@@ -66,7 +67,7 @@ pub(in crate::frontend) fn serve(
         released: VecDeque::new(),
         stream: WatchStream::new(),
         requests: Some(requests),
-        charge: pool.nothing(),
+        charge: share.watches.nothing(),
         events,
         updates,
         paced_waker: dispatcher.watch_pacer.waker(),

@@ -78,6 +78,12 @@ impl MessageBuffer {
         self.whole.as_ref().map_or(self.reassembler.partial_bytes(), Bytes::len)
     }
 
+    /// Returns the size of the message if it is incomplete and its header has arrived, or else
+    /// zero.
+    pub(crate) fn announced_bytes(&self, rules: MessageRules) -> usize {
+        self.reassembler.announced_bytes(rules.0).unwrap_or(0)
+    }
+
     /// Returns the message after the client has ended the stream.
     pub(crate) fn finish(self, rules: MessageRules) -> Result<Bytes, Status> {
         match self.whole {

@@ -2,11 +2,12 @@
 
 use super::probes::text;
 use super::{HttpClient, HttpRoutes};
-use crate::transport::budget::share::{Budgets, Shares};
+use crate::transport::budget::budgets::Budgets;
+use crate::transport::budget::share::Shares;
 use crate::transport::client_socket::ClientSocket;
-use crate::transport::slots::Http1Slot;
+use crate::transport::http_slot::HttpSlot;
 use crate::transport::watchdog::Watchdog;
-use http::{Request, StatusCode};
+use http::{HeaderValue, Request, StatusCode, header};
 use hyper::body::Incoming;
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
@@ -17,6 +18,7 @@ use std::convert::Infallible;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
+use tracing::{debug, info, warn};
 
 /// Timeout for receiving a request's headers.
 const HEADERS_TIMEOUT: Duration = Duration::from_secs(30);
@@ -26,13 +28,14 @@ const BUFFER_BYTES_MAX: usize = 16 << 10;
 /// Serves the connection until the client disconnects, the connection is evicted, or the server
 /// stops.
 pub(in crate::frontend) async fn serve(
+    slot: HttpSlot,
     stream: ClientSocket,
     client: HttpClient,
-    slot: Http1Slot,
     budgets: Arc<Budgets>,
-    routes: HttpRoutes,
+    routes: Arc<HttpRoutes>,
 ) {
     let shares = Mutex::new(Shares::new(budgets, Arc::clone(&stream.traffic)));
+    let from = client.origin.from;
     let traffic = Arc::clone(&stream.traffic);
     let mut watchdog = Watchdog::new();
     let stalled = poll_fn(|context| watchdog.poll_stalled(context, &traffic, &shares.lock()));
@@ -41,12 +44,15 @@ pub(in crate::frontend) async fn serve(
         let mut shares = shares.lock();
         let (share, response) =
             routes.route(&client, &mut shares, parts, RequestBody::of_http1(body));
-        let is_admitted = slot.admit(share.is_some());
+        let is_admitted = share.is_none() || slot.admit();
+        slot.on_probe();
         async move {
             if !is_admitted {
-                return Ok(
-                    text(StatusCode::SERVICE_UNAVAILABLE, "too many connections\n").map(whole)
-                );
+                let mut rejection = text(StatusCode::SERVICE_UNAVAILABLE, "too many connections\n");
+                rejection
+                    .headers_mut()
+                    .insert(header::CONNECTION, HeaderValue::from_static("close"));
+                return Ok(rejection.map(whole));
             }
             Ok::<_, Infallible>(response.await)
         }
@@ -60,10 +66,15 @@ pub(in crate::frontend) async fn serve(
         // connection is never counted as idle.
         biased;
         // A client error only closes this connection.
-        _ = connection.as_mut() => return,
-        () = stalled => return,
+        ended = connection.as_mut() => return match ended {
+            Err(why) if why.is_parse() => info!(%from, %why, "closed client connection: invalid HTTP request"),
+            // This includes the timeout of an idle connection, which is routine.
+            Err(why) => debug!(%from, %why, "closed client connection"),
+            Ok(()) => {}
+        },
+        () = stalled => return warn!(%from, "closed client connection: the client is not reading its responses"),
         () = slot.evicted() => return,
-        () = client.origin.revoked() => return,
+        () = client.origin.revoked() => return warn!(%from, "closed client connection: the certificate has been revoked"),
         () = routes.dispatcher.closing() => connection.as_mut().graceful_shutdown(),
     }
     let _ = connection.await;

@@ -7,7 +7,7 @@ use super::response::{Delivery, UnaryResponse, has_many_pairs, take_in_time};
 use super::unary::{MessageReader, Method, Read, UnaryCall};
 use crate::auth::call::{Authenticated, Call};
 use crate::auth::dispatcher::{Batch, Dispatcher};
-use crate::bounds::CALL_BYTES;
+use crate::bounds::{BLOCKED_CONNECTION_BYTES, CALL_BYTES};
 use crate::frontend::converters::Converters;
 use crate::frontend::etcd::kv::leases;
 use crate::frontend::etcd::lease::check_not_elsewhere;
@@ -21,9 +21,13 @@ use crate::frontend::http::{HttpClient, HttpRoutes};
 use crate::lane::item::IdMap;
 use crate::lane::responses::{LaneResponse, ResponseQueue};
 use crate::metrics::calls::{CallMeter, CountedCall};
-use crate::transport::budget::share::{Budgets, Share, Shares};
+use crate::transport::budget::Reservation;
+use crate::transport::budget::budgets::Budgets;
+use crate::transport::budget::share::{Share, Shares};
 use crate::transport::client_socket::ClientSocket;
+use crate::transport::http_slot::HttpSlot;
 use crate::transport::http2::keepalives::Keepalives;
+use crate::transport::http2::throttle::Throttle;
 use crate::transport::traffic::Traffic;
 use crate::transport::watchdog::Watchdog;
 use api::etcd::error::Status;
@@ -37,18 +41,20 @@ use h2::{Reason, RecvStream};
 use http::request::Parts;
 use http::{HeaderMap, Request};
 use ingress::gateway::RequestBody;
+use ingress::http2::{CALL_STATE_BYTES, Inflow, TABLE_STEP_BYTES};
 use proto::access::RouteClass;
 use proto::cause::Cause;
 
 use std::future::{poll_fn, ready};
-use std::pin::Pin;
+use std::io::ErrorKind;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::task::unconstrained;
 use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
-use tracing::debug;
+use tracing::{debug, info, warn};
 
 /// How often to check for cancelled calls. Deadlines are timed separately.
 const SWEEP: Duration = Duration::from_millis(100);
@@ -68,7 +74,7 @@ const UNAUTHENTICATED_PATHS: [&str; 2] =
 #[derive(Clone, Debug)]
 pub(crate) struct ServiceContext {
     pub(crate) dispatcher: Arc<Dispatcher>,
-    pub(in crate::frontend) http: HttpRoutes,
+    pub(in crate::frontend) http: Arc<HttpRoutes>,
     /// The metrics of the hot calls, indexed by [`Method`].
     pub(in crate::frontend) hot_meters: [Arc<CallMeter>; Method::ALL.len()],
     pub(crate) serves_grpc: bool,
@@ -76,6 +82,18 @@ pub(crate) struct ServiceContext {
     pub(in crate::frontend) converters: Arc<Converters>,
     pub(crate) keepalive: Keepalive,
     pub(crate) trusted_proxies: Arc<[String]>,
+}
+
+/// The requests that a connection may make.
+#[derive(Debug)]
+pub(in crate::frontend) enum Admission {
+    /// All requests.
+    Client,
+    /// Probes and administration. Any other request is rejected, unless the connection can be
+    /// admitted by then.
+    Pending(Arc<HttpSlot>),
+    /// HTTP probes. Any other request closes the connection.
+    ProbesOnly,
 }
 
 /// The result of work that spans several polls of the connection.
@@ -96,15 +114,17 @@ type SlowFuture = Pin<Box<dyn Future<Output = Slow> + Send>>;
 
 /// One HTTP/2 client connection.
 pub(crate) struct Connection {
-    shared: ServiceContext,
+    shared: Arc<ServiceContext>,
     client: HttpClient,
     http2: h2::server::Connection<ClientSocket, Bytes>,
     keepalives: Keepalives,
     traffic: Arc<Traffic>,
     shares: Shares,
     watchdog: Watchdog,
-    /// If true, the connection may only make probe requests. Any other request closes it.
-    probes_only: bool,
+    admission: Admission,
+    throttle: Throttle,
+    /// The charge for the tables and buffers that grow with the load. Most of them never shrink.
+    tables: Reservation,
     /// True while any call is in progress.
     calls: Arc<AtomicBool>,
     slow: FuturesUnordered<SlowFuture>,
@@ -121,15 +141,16 @@ pub(crate) struct Connection {
 impl Connection {
     /// Creates a connection. It keeps `calls` set while any call is active.
     pub(in crate::frontend) fn new(
-        shared: ServiceContext,
+        shared: Arc<ServiceContext>,
         client: HttpClient,
         mut http2: h2::server::Connection<ClientSocket, Bytes>,
         calls: Arc<AtomicBool>,
         traffic: Arc<Traffic>,
-        probes_only: bool,
+        admission: Admission,
+        tables: Reservation,
     ) -> Self {
         let waiting = shared.dispatcher.metrics().counted.responses.clone();
-        if !probes_only && !shared.dispatcher.gate.requires_users() {
+        if matches!(admission, Admission::Client) && !shared.dispatcher.gate.requires_users() {
             traffic.identify();
         }
         Self {
@@ -137,7 +158,9 @@ impl Connection {
             shares: Shares::new(Arc::clone(&shared.budgets), Arc::clone(&traffic)),
             traffic,
             watchdog: Watchdog::new(),
-            probes_only,
+            admission,
+            throttle: Throttle::new(),
+            tables,
             shared,
             client,
             calls,
@@ -152,9 +175,11 @@ impl Connection {
         }
     }
 
-    /// Serves the connection until it closes. Once `closing` completes, it stops after the active
+    /// Serves the connection until it closes. When the server shuts down, it stops after the active
     /// calls have finished.
-    pub(crate) async fn serve(mut self, closing: impl Future<Output = ()>) {
+    pub(crate) async fn serve(&mut self) {
+        let closing = self.shared.dispatcher.closing();
+        let from = self.client.origin.from;
         let revoked = self.client.origin.revoked();
         let traffic = Arc::clone(&self.traffic);
         let unidentified = async {
@@ -164,12 +189,13 @@ impl Connection {
         tokio::select! {
             biased;
             () = poll_fn(|context| self.poll(context)) => {}
-            () = revoked => {}
+            () = revoked => warn!(%from, "closed client connection: the certificate has been revoked"),
             () = closing => {
                 self.http2.graceful_shutdown();
                 poll_fn(|context| self.poll(context)).await;
             }
             true = unidentified => {
+                info!(%from, "closing client connection: the client has not authenticated in time");
                 self.http2.graceful_shutdown();
                 // The connection is closed whether or not its calls finish in time.
                 let _ = timeout(UNAUTHENTICATED_TIMEOUT, poll_fn(|context| self.poll(context))).await;
@@ -189,6 +215,7 @@ impl Connection {
             return Poll::Ready(());
         }
         self.calls.store(self.http2.has_streams(), Ordering::Relaxed);
+        self.charge_tables();
         if self.traffic.maybe_resume() {
             context.waker().wake_by_ref();
         }
@@ -207,11 +234,15 @@ impl Connection {
         }
         self.submit();
         self.poll_sweep(context);
+        self.poll_throttle(context);
+        let from = self.client.origin.from;
         if self.watchdog.poll_stalled(context, &self.traffic, &self.shares).is_ready() {
-            debug!(from = %self.client.origin.from, "closed connection because the client is not reading its responses");
+            warn!(%from, "closed client connection: the client is not reading its responses");
             return Poll::Ready(());
         }
-        self.keepalives.poll_timed_out(context)
+        self.keepalives.poll_timed_out(context).map(|()| {
+            info!(%from, "closed client connection: the client did not respond to a ping");
+        })
     }
 
     /// Polls the HTTP/2 library for I/O and starts any new calls. Returns false if the connection
@@ -220,10 +251,66 @@ impl Connection {
         loop {
             match self.http2.poll_accept(context) {
                 Poll::Ready(Some(Ok((request, respond)))) => self.begin(request, respond, context),
-                Poll::Ready(Some(Err(_)) | None) => return false,
+                Poll::Ready(Some(Err(why))) => {
+                    self.log_failure(&why);
+                    return false;
+                }
+                Poll::Ready(None) => return false,
                 Poll::Pending => return true,
             }
         }
+    }
+
+    fn log_failure(&self, why: &h2::Error) {
+        let from = self.client.origin.from;
+        // `ClientSocket` reports its own reasons for closing as `Other`.
+        if why.is_library() || why.get_io().is_some_and(|it| it.kind() == ErrorKind::Other) {
+            warn!(%from, %why, "closed client connection");
+        } else {
+            debug!(%from, %why, "client connection failed");
+        }
+    }
+
+    /// Raises the charge for the tables to their peak size. The first few entries are part of the
+    /// fixed charge for the connection.
+    fn charge_tables(&mut self) {
+        let calls = (self.waiting.len() + self.slow.len()) * CALL_STATE_BYTES;
+        let unsent = if self.traffic.is_blocked() { BLOCKED_CONNECTION_BYTES } else { 0 };
+        let bytes =
+            calls.max(self.traffic.backlog()) / TABLE_STEP_BYTES * TABLE_STEP_BYTES + unsent;
+        if bytes > self.tables.amount() {
+            self.tables.resize(bytes);
+        }
+    }
+
+    fn poll_throttle(&mut self, context: &Context<'_>) {
+        if self.throttle.check(self.traffic.read(), |it| self.shares.need_throttling(it)) {
+            self.shared.dispatcher.metrics().counted.connections_throttled.inc();
+        }
+        if self.throttle.apply(&mut self.http2) {
+            context.waker().wake_by_ref();
+        }
+    }
+
+    /// Returns true if the connection may make requests that only clients can. Otherwise, asks the
+    /// client to reconnect, which may take it to another member.
+    fn is_admitted(&mut self) -> bool {
+        match &self.admission {
+            Admission::Client => return true,
+            Admission::Pending(slot) if slot.admit() => {
+                self.admission = Admission::Client;
+                return true;
+            }
+            Admission::Pending(_) => self.http2.graceful_shutdown(),
+            Admission::ProbesOnly => self.close_for_client_request(),
+        }
+        false
+    }
+
+    fn close_for_client_request(&mut self) {
+        let from = self.client.origin.from;
+        info!(%from, "closed client connection: this port only serves health checks and metrics");
+        self.http2.abrupt_shutdown(Reason::REFUSED_STREAM);
     }
 
     fn begin(
@@ -236,8 +323,8 @@ impl Connection {
         if content::is_page(&parts) {
             return self.route_http(parts, body, respond);
         }
-        if self.probes_only {
-            return self.http2.abrupt_shutdown(Reason::REFUSED_STREAM);
+        if matches!(self.admission, Admission::ProbesOnly) {
+            return self.close_for_client_request();
         }
         let path = parts.uri.path();
         let headers = &parts.headers;
@@ -267,6 +354,9 @@ impl Connection {
         if !class.is_served_at(level) {
             return self.reject_closed(call, counted, share, &parts, body, respond);
         }
+        if class == RouteClass::EtcdData && !self.is_admitted() {
+            return reject_unread(counted, respond, &Status::TOO_MANY_CONNECTIONS);
+        }
         let Some(method) = method else {
             return self.relay(call, counted, share, Request::from_parts(parts, body), respond);
         };
@@ -292,6 +382,7 @@ impl Connection {
             charge: share.calls.nothing(),
             share,
             large: None,
+            turn: None,
             record: None,
             counted,
         };
@@ -356,18 +447,26 @@ impl Connection {
 
     /// Serves a request that is not gRPC. Probes are charged to the budgets for unauthenticated
     /// callers, so that long polls cannot starve them.
-    fn route_http(&mut self, parts: Parts, body: RecvStream, respond: SendResponse<Bytes>) {
+    fn route_http(&mut self, parts: Parts, body: RecvStream, mut respond: SendResponse<Bytes>) {
         let request = HttpRequest::of(&parts);
-        let body = RequestBody::of_http2(body);
+        let inflow = Inflow::new(body);
+        let body = RequestBody::of_http2(inflow.clone());
         let (share, response) = self.shared.http.route(&self.client, &mut self.shares, parts, body);
         let is_known = share.is_some();
-        if is_known && self.probes_only {
-            return self.http2.abrupt_shutdown(Reason::REFUSED_STREAM);
+        if is_known && !self.is_admitted() {
+            let why = &Status::TOO_MANY_CONNECTIONS;
+            let rejection = trailers::not_grpc(http::StatusCode::SERVICE_UNAVAILABLE, why);
+            return drop(respond.send_response(rejection, true));
         }
         let share =
             share.unwrap_or_else(|| self.shares.of_unauthenticated(self.client.origin.from));
-        let served = self.relay_for(share, respond).http(request, is_known, response);
-        self.slow.push(Box::pin(served.map(|()| Slow::Ended)));
+        let mut unread = share.calls.nothing();
+        let relay = self.relay_for(share, respond);
+        self.slow.push(Box::pin(async move {
+            let served = pin!(relay.http(request, is_known, response));
+            inflow.fill_during(served, |bytes| unread.try_resize(bytes).is_ok()).await;
+            Slow::Ended
+        }));
     }
 
     fn relay_for(&self, share: Arc<Share>, respond: SendResponse<Bytes>) -> Relay {
@@ -396,10 +495,16 @@ impl Connection {
     fn read(&mut self, mut unary: UnaryCall, mut reader: MessageReader, context: &mut Context<'_>) {
         match reader.poll(context, &mut unary.charge) {
             Poll::Ready(read) => self.on_read(unary, read),
-            Poll::Pending => self.slow.push(Box::pin(async move {
-                let read = reader.read(&mut unary.charge, &unary.share, unary.call.deadline).await;
-                Slow::Read(unary, read)
-            })),
+            Poll::Pending => {
+                let mut valve = self.throttle.valve();
+                self.slow.push(Box::pin(async move {
+                    let UnaryCall { charge, share, call, .. } = &mut unary;
+                    let read = reader.read_through(Some(&mut valve), charge, share, call.deadline);
+                    let read = read.await;
+                    unary.turn = valve.turn.take();
+                    Slow::Read(unary, read)
+                }));
+            }
         }
     }
 
@@ -543,7 +648,7 @@ impl Connection {
     }
 
     fn delivery(&self, unary: UnaryCall) -> Delivery {
-        let ServiceContext { dispatcher, converters, .. } = &self.shared;
+        let ServiceContext { dispatcher, converters, .. } = &*self.shared;
         Delivery::new(unary, Arc::clone(dispatcher), Arc::clone(converters))
     }
 

@@ -164,7 +164,9 @@ impl Relay {
         let shape = shape(path, kind);
         let is_stream = kind != "unary" || WAITING.contains(&path);
         let _charge = charge(&self.share, is_stream, head_bytes(&parts))?;
-        let mut input = if is_stream { &self.share.streams } else { &self.share.calls }.nothing();
+        // Idle clients can exhaust the budget for streams, which must not stop lease renewals.
+        let is_waiting = is_stream && kind != "bidi_stream";
+        let mut input = if is_waiting { &self.share.streams } else { &self.share.calls }.nothing();
         let call = match path {
             watch::PATH => call.in_shard(&parts.headers)?,
             kv::COMPACT_PATH => call.numbered(&parts.headers)?,
@@ -183,7 +185,7 @@ impl Relay {
             let response = pin!(async {
                 // Watch and keep-alive are the only calls that stream their requests.
                 match demands.watches {
-                    true => watch::serve(&dispatcher, converters, call, &share.watches, requests),
+                    true => watch::serve(&dispatcher, converters, call, &share, requests),
                     false => keep_alive::serve(dispatcher, call, share, requests),
                 }
             });

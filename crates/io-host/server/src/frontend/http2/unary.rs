@@ -13,6 +13,7 @@ use crate::metrics::calls::CountedCall;
 use crate::transport::budget::Reservation;
 use crate::transport::budget::pool::Charge;
 use crate::transport::budget::share::Share;
+use crate::transport::http2::throttle::{Turn, Valve};
 use crate::transport::traffic::Traffic;
 use api::etcd::error::{Code, Status};
 use api::etcd::kv::{self as etcd_api, RequestLimits};
@@ -99,6 +100,8 @@ pub(super) struct UnaryCall {
     /// The slot for a response that can be as large as a keyspace. It is held until the response's
     /// memory has been reserved.
     pub(super) large: Option<Reservation>,
+    /// Set if the request was received while its connection was throttled.
+    pub(super) turn: Option<Turn>,
     /// The call's pending audit record.
     pub(super) record: Option<PendingAudit>,
     pub(super) counted: CountedCall,
@@ -186,6 +189,8 @@ pub(super) struct MessageReader {
     incoming: MessageBuffer,
     /// Bytes that are charged in addition to the message.
     overhead: usize,
+    /// Bytes that were received, and that the flow control window has not been reopened for.
+    unreleased: usize,
 }
 
 /// The message or an error, or `None` if the client has disconnected.
@@ -193,11 +198,12 @@ pub(super) type Read = Option<Result<Bytes, Status>>;
 
 impl MessageReader {
     pub(super) fn new(body: RecvStream, rules: MessageRules, overhead: usize) -> Self {
-        Self { body, rules, incoming: MessageBuffer::default(), overhead }
+        Self { body, rules, incoming: MessageBuffer::default(), overhead, unreleased: 0 }
     }
 
-    /// Reads to the end of the stream, releasing flow control capacity along the way. `charge`
-    /// grows with the bytes actually received, never with the length that the client announces.
+    /// Reads to the end of the stream. `charge` grows with the bytes actually received, never with
+    /// the length that the client announces. The flow control window is not reopened until
+    /// [`Self::read`] is called.
     pub(super) fn poll(&mut self, context: &mut Context<'_>, charge: &mut Charge) -> Poll<Read> {
         while !self.body.is_end_stream() {
             let Poll::Ready(piece) = self.body.poll_data(context) else {
@@ -208,28 +214,58 @@ impl MessageReader {
             };
             let Some(piece) = piece else { break };
             let Ok(piece) = piece else { return Poll::Ready(None) };
-            let _ = self.body.flow_control().release_capacity(piece.len());
+            self.unreleased += piece.len();
             if let Err(why) = self.incoming.push(piece, self.rules) {
                 return Poll::Ready(Some(Err(why)));
             }
         }
+        self.release_window();
         let message = std::mem::take(&mut self.incoming).finish(self.rules);
         let charged =
             |message: Bytes| charge.try_resize(self.overhead + message.len()).map(|()| message);
         Poll::Ready(Some(message.and_then(charged)))
     }
 
+    fn release_window(&mut self) {
+        if self.unreleased > 0 {
+            let _ = self.body.flow_control().release_capacity(std::mem::take(&mut self.unreleased));
+        }
+    }
+
     /// Reads the rest of the message. Fails if the client is too slow.
     pub(super) async fn read(
-        mut self,
+        self,
         charge: &mut Charge,
         share: &Share,
         deadline: Option<Instant>,
     ) -> Read {
+        self.read_through(None, charge, share, deadline).await
+    }
+
+    /// Like [`Self::read`], but lets `valve` decide when the client may send more.
+    pub(super) async fn read_through(
+        mut self,
+        mut valve: Option<&mut Valve>,
+        charge: &mut Charge,
+        share: &Share,
+        deadline: Option<Instant>,
+    ) -> Read {
+        let read = poll_fn(|context| {
+            let read = self.poll(context, charge);
+            let request_bytes = self.incoming.announced_bytes(self.rules);
+            if read.is_pending()
+                && valve
+                    .as_mut()
+                    .is_none_or(|it| it.poll_open(context, self.unreleased, request_bytes))
+            {
+                self.release_window();
+            }
+            read
+        });
         let is_scarce = |it: &Share| it.calls.account.is_scarce() || it.streams.account.is_scarce();
         let why = tokio::select! {
             biased;
-            read = poll_fn(|context| self.poll(context, charge)) => return read,
+            read = read => return read,
             () = deadline::until(deadline) => deadline::exceeded(),
             () = sleep(TRANSFER_TIMEOUT) => deadline::exceeded(),
             () = share.too_slow(Traffic::read, is_scarce) => {
@@ -238,5 +274,13 @@ impl MessageReader {
             }
         };
         Some(Err(why))
+    }
+}
+
+impl Drop for MessageReader {
+    /// The library would otherwise keep the window of a rejected request closed until its stream
+    /// is gone.
+    fn drop(&mut self) {
+        self.release_window();
     }
 }

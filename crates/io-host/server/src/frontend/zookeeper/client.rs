@@ -12,6 +12,7 @@ use crate::transport::budget::Reservation;
 use crate::transport::budget::pool::Charge;
 use crate::transport::budget::share::{Share, Shares};
 use crate::transport::identity::Origin;
+use crate::transport::traffic::Traffic;
 use api::zookeeper::{ClientReply, Connection, Disconnect, Login, Peer, Step};
 use base::codec::Codec;
 use bytes::{Buf, BytesMut};
@@ -30,7 +31,7 @@ use tls::Stream;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
-use tracing::warn;
+use tracing::{debug, info, warn};
 
 /// Limits on the number and total size of outstanding requests. The socket is not read while either
 /// limit is reached.
@@ -142,6 +143,16 @@ pub(super) struct Accepted {
     pub(super) prefix: [u8; 4],
     /// True if the port serves linearizable reads.
     pub(super) is_linearizable: bool,
+    pub(super) traffic: Arc<Traffic>,
+}
+
+/// Logs why a connection was closed. That is routine if the client closed it.
+pub(super) fn log_close(from: SocketAddr, why: &str) {
+    if why == BROKEN.0 || why == Disconnect::CLOSED.0 {
+        debug!(%from, why, "ZooKeeper connection closed");
+    } else {
+        info!(%from, why, "closed ZooKeeper connection");
+    }
 }
 
 /// Serves a connection until it closes, and returns the reason for the log.
@@ -154,7 +165,7 @@ pub(super) async fn serve(
     let Ok(call) = service.dispatcher.gate.authenticate(origin, &http::HeaderMap::new()) else {
         return "failed to identify the caller";
     };
-    if service.setup.prepare(Some(&call)).await.is_err() {
+    if Box::pin(service.setup.prepare(Some(&call))).await.is_err() {
         return "the ZooKeeper keyspace is unavailable";
     }
     if !service.dispatcher.metrics().zookeeper.has_clients() {
@@ -200,7 +211,7 @@ fn charges_of(share: &Share) -> [Charge; 2] {
 
 impl<'a> Client<'a> {
     fn new(service: &'a Service, accepted: &'a Accepted, call: Call) -> Option<Self> {
-        let &Accepted { ref origin, from, prefix, is_linearizable } = accepted;
+        let &Accepted { ref origin, from, prefix, is_linearizable, ref traffic } = accepted;
         let mut peer = Peer {
             address: origin.from,
             subjects: origin.subjects(),
@@ -208,7 +219,7 @@ impl<'a> Client<'a> {
             needs_user: service.dispatcher.gate.requires_users(),
         };
         getrandom::fill(peer.random.as_flattened_mut()).ok()?;
-        let mut shares = Shares::new(Arc::clone(&service.budgets), Arc::default());
+        let mut shares = Shares::new(Arc::clone(&service.budgets), Arc::clone(traffic));
         let share = service.dispatcher.gate.share_of(&call, origin, &mut shares);
         Some(Self {
             reads: if is_linearizable { Consistency::LINEARIZABLE } else { Consistency::SESSION },
@@ -238,7 +249,7 @@ impl<'a> Client<'a> {
         let mut reconfig: Option<BoxFuture<'_, _>> = None;
         loop {
             while let Some(login) = self.take_frames()? {
-                self.log_in(login, &mut reader).await?;
+                Box::pin(self.log_in(login, &mut reader)).await?;
             }
             if self.exchange()? && self.output.is_empty() {
                 // Yield and loop, because the parts of a `setWatches` produce no reply whose write
@@ -543,7 +554,8 @@ impl<'a> Client<'a> {
 
 /// Reserves capacity in `input` for the next read, and for a frame of `wanted` bytes at its start.
 fn reserve_input(input: &mut BytesMut, wanted: usize, is_pipelined: bool) {
-    if input.is_empty() && input.capacity() > 32 * BUFFER_BYTES {
+    let kept_bytes_max = if is_pipelined { 32 * BUFFER_BYTES } else { 2 * BUFFER_BYTES };
+    if input.is_empty() && input.capacity() > kept_bytes_max {
         *input = BytesMut::new();
     }
     let needed = wanted.saturating_sub(input.len()).max(BUFFER_BYTES / 2);

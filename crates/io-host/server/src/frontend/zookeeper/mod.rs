@@ -9,10 +9,11 @@ use super::converters::Converters;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::service::zookeeper::{keyspace, setup};
 use crate::os::socket::tune_client;
-use crate::transport::budget::share::Budgets;
+use crate::transport::budget::budgets::Budgets;
 use crate::transport::identity::Origin;
 use crate::transport::listen::{self, Listener};
-use crate::transport::slots::ConnectionSlots;
+use crate::transport::slots::{ConnectionSlots, Protocol};
+use crate::transport::traffic::Traffic;
 use api::zookeeper::{Settings, word_in};
 use client::Accepted;
 use futures_util::FutureExt;
@@ -25,7 +26,7 @@ use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use tracing::{debug, warn};
+use tracing::info;
 pub(crate) use words::respond_without_lane;
 
 /// Timeout for the TLS handshake and the first four bytes. The same timeout applies to serving a
@@ -91,22 +92,36 @@ async fn serve_connection(
         let mut prefix = [0; 4];
         stream.read_exact(&mut prefix).await.map(|_| (stream, prefix))
     };
-    let begun =
-        service.slots.unresponsive.run(from.ip(), timeout(HANDSHAKE_TIMEOUT, begin)).await?.ok()?;
+    // The futures of the handshake and of four-letter words are boxed, because they are large and a
+    // session would keep their memory.
+    let begin = async { Box::pin(timeout(HANDSHAKE_TIMEOUT, begin)).await };
+    let Some(begun) = Box::pin(service.slots.unresponsive.run(from.ip(), begin)).await else {
+        service.slots.on_handshake_evicted(from.ip());
+        return None;
+    };
+    let late = |_: &_| info!(%from, "closed client connection: the client sent no request in time");
+    let begun = begun.inspect_err(late).ok()?;
     let (stream, prefix) =
         begun.inspect_err(|why| service.dispatcher.gate.log_tls_failure(from, why)).ok()?;
     let origin = Origin::plain(from.ip(), keyspace()).with_certificate(&stream);
     if let Some(word) = word_in(&prefix) {
-        let response =
-            timeout(HANDSHAKE_TIMEOUT, words::respond(stream, word, &origin, number, service));
-        return service.slots.probes.run(from.ip(), response).await?.ok()?;
+        let response = || {
+            let response = words::respond(stream, word, &origin, number, service);
+            Box::pin(service.slots.probes.run(from.ip(), timeout(HANDSHAKE_TIMEOUT, response)))
+        };
+        return response().await?.ok()?;
     }
-    let Some(_slot) = service.slots.client(from.ip()) else {
-        warn!(%from, "rejected client connection: too many connections; raise the open file limit");
-        return None;
-    };
-    let accepted = Accepted { origin, from, prefix, is_linearizable: port.is_linearizable };
-    let why = client::serve(stream, &accepted, service).await;
-    debug!(%from, why, "ZooKeeper connection closed");
+    let traffic = Arc::<Traffic>::default();
+    // The protocol has no error for this. Like ZooKeeper at `maxClientCnxns`, close the connection.
+    let slot =
+        service.slots.client(from.ip(), Protocol::ZooKeeper.bytes(stream.is_secure()), &traffic);
+    let slot = slot.inspect_err(|shortage| service.slots.reject(from.ip(), *shortage)).ok()?;
+    let accepted =
+        Accepted { origin, from, prefix, is_linearizable: port.is_linearizable, traffic };
+    tokio::select! {
+        biased;
+        why = client::serve(stream, &accepted, service) => client::log_close(from, why),
+        () = slot.occupant.evicted() => {}
+    }
     Some(())
 }

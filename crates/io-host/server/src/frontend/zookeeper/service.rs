@@ -3,7 +3,7 @@
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::service::setup::KeyspaceSetup;
 use crate::frontend::converters::Converters;
-use crate::transport::budget::share::Budgets;
+use crate::transport::budget::budgets::Budgets;
 use crate::transport::slots::ConnectionSlots;
 use api::zookeeper::Settings;
 use std::sync::Arc;

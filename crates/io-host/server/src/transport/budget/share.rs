@@ -1,20 +1,12 @@
-//! Defines a node's budgets, and gives each caller on a connection a share of them.
-//!
-//! An *unauthenticated caller* is one that has no user although authentication is enabled. Such
-//! callers have their own small budgets, so they cannot take any resources away from users.
+//! Gives each caller on a connection a share of the node's budgets.
 
+use super::Account;
+use super::budgets::{BudgetSet, Budgets};
 use super::pool::Pool;
-use super::{Account, Budget, Limit};
-use crate::bounds::{
-    CALL_BYTES, CONNECTION_RESPONSE_BYTES_MAX, GATEWAY_BYTES_MAX, LARGE_RESPONSES_MAX,
-    RESPONSE_BYTES_MAX, STREAM_BYTES, STREAM_BYTES_MAX, UNAUTHENTICATED_BYTES_MAX,
-    UNAUTHENTICATED_CONNECTION_BYTES_MAX, UNAUTHENTICATED_MESSAGE_BYTES_MAX,
-};
-use crate::metrics::LiveMetrics;
+use crate::bounds::{ADMINISTRATOR_BYTES, CALL_BYTES, STREAM_BYTES};
 use crate::transport::traffic::Traffic;
-use api::etcd::watch::WATCH_BYTES;
-use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, REQUEST_OVERHEAD_BYTES_MAX, WATCHES_MAX};
 use bytes::Bytes;
+use ingress::budget::{Budget, Holder};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -27,35 +19,36 @@ use tokio::time::sleep;
 pub(crate) const THROUGHPUT_PERIOD: Duration = Duration::from_secs(2);
 pub(crate) const THROUGHPUT_BYTES_MIN: usize = 256 << 10;
 
-/// A node's budgets, for users and for unauthenticated callers.
-#[derive(Debug)]
-pub(crate) struct Budgets {
-    users: BudgetSet,
-    unauthenticated: BudgetSet,
-}
+/// The *allowances*, which a connection pays for when it is admitted, and can then use however
+/// scarce memory is. They cover one small call and a few small messages. On HTTP/2, they also cover
+/// one stream with its headers and a watch.
+const CALLS_ALLOWANCE: usize = 2 * CALL_BYTES - 1;
+const OUTPUT_ALLOWANCE: usize = 2 << 10;
+const STREAMS_ALLOWANCE: usize = STREAM_BYTES + (2 << 10);
+const WATCHES_ALLOWANCE: usize = 1 << 10;
+pub(crate) const ALLOWANCE_BYTES: usize = CALLS_ALLOWANCE + OUTPUT_ALLOWANCE;
+pub(crate) const HTTP2_ALLOWANCE_BYTES: usize =
+    ALLOWANCE_BYTES + STREAMS_ALLOWANCE + WATCHES_ALLOWANCE;
 
-/// The budgets for one kind of caller. The fields are described in [`Share`].
-#[derive(Debug)]
-struct BudgetSet {
-    calls: Arc<Budget>,
-    streams: Arc<Budget>,
-    watches: Arc<Budget>,
-    output: Arc<Budget>,
-    responses: Arc<Budget>,
-    large: Arc<Budget>,
-    gateway: Arc<Budget>,
-    message_bytes_max: usize,
-}
+/// The holder of all accounts that are opened through the admin socket.
+pub(crate) const ADMINISTRATOR: Holder = Holder::Administrator { reserve: ADMINISTRATOR_BYTES };
+
+/// A connection is throttled once its calls hold more than this fraction of what their user has
+/// left. That leaves room for the data that is already on its way. Throttling ends at half as much.
+const THROTTLE_DIVISOR: usize = 6;
 
 /// The resources that one caller may use on one connection.
 #[derive(Debug)]
 pub(crate) struct Share {
-    /// Memory for short calls, from their headers until a small response has been written.
+    /// Memory for short calls, from their headers until a small response has been written,
+    /// and for the unread messages of streams.
     pub(crate) calls: Arc<Pool>,
-    /// Memory for long-lived calls, including their unread input.
+    /// Memory for long-lived calls.
     pub(crate) streams: Arc<Pool>,
-    /// Memory for open watches and their undelivered events.
+    /// Memory for open watches and blocking queries.
     pub(crate) watches: Arc<Pool>,
+    /// Memory for the undelivered events of watches.
+    pub(crate) events: Arc<Pool>,
     /// Memory for unsent messages of all calls except the hot KV calls.
     pub(crate) output: Arc<Pool>,
     /// Memory for unsent large responses of the hot KV calls.
@@ -76,65 +69,47 @@ pub(crate) struct Share {
 pub(crate) struct Shares {
     budgets: Arc<Budgets>,
     traffic: Arc<Traffic>,
-    all: BTreeMap<Holder, Arc<Share>>,
+    all: BTreeMap<Caller, Arc<Share>>,
     /// See [`Shares::late`].
     late: Option<Arc<Mutex<Self>>>,
 }
 
 /// The caller that a share belongs to.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Holder {
+enum Caller {
     Unauthenticated(IpAddr),
-    /// A user at an address. The name is `None` while authentication is disabled.
-    User(Option<Bytes>, IpAddr),
-}
-
-impl Budgets {
-    /// Creates the budgets. `request_bytes` is the configured size limit for a write.
-    pub(crate) fn new(metrics: &LiveMetrics, request_bytes: usize) -> Self {
-        let set = |callers, message_bytes_max, cap: Limit| {
-            let budget = |name, total: usize, connection: usize| {
-                let total = total.min(cap.total);
-                let connection = connection.min(cap.connection);
-                Budget::new(Limit { total, connection }, metrics.budget(name, callers, total))
-            };
-            BudgetSet {
-                calls: budget("calls", REQUEST_BYTES_IN_FLIGHT_MAX, usize::MAX),
-                streams: budget("streams", STREAM_BYTES_MAX, usize::MAX),
-                watches: budget("watches", WATCHES_MAX * WATCH_BYTES, usize::MAX),
-                output: budget("output", RESPONSE_BYTES_MAX, usize::MAX),
-                responses: budget("responses", RESPONSE_BYTES_MAX, CONNECTION_RESPONSE_BYTES_MAX),
-                large: budget("large", LARGE_RESPONSES_MAX, usize::MAX),
-                gateway: budget("gateway", GATEWAY_BYTES_MAX, usize::MAX),
-                message_bytes_max,
-            }
-        };
-        let unlimited = Limit { total: usize::MAX, connection: usize::MAX };
-        let small = Limit {
-            total: UNAUTHENTICATED_BYTES_MAX,
-            connection: UNAUTHENTICATED_CONNECTION_BYTES_MAX,
-        };
-        Self {
-            users: set("users", request_bytes + REQUEST_OVERHEAD_BYTES_MAX, unlimited),
-            unauthenticated: set("unauthenticated", UNAUTHENTICATED_MESSAGE_BYTES_MAX, small),
-        }
-    }
+    /// A user or administrator at an address. It is anonymous while authentication is disabled.
+    Known(Holder, IpAddr),
 }
 
 impl BudgetSet {
-    fn share(&self, user: Option<&Bytes>, from: IpAddr, traffic: &Arc<Traffic>) -> Arc<Share> {
-        let pool =
-            |budget: &Arc<Budget>, allowance| Pool::new(budget.account(user, from), allowance);
-        // The allowances cover one small call, one stream with its headers, and a few small
-        // messages.
+    /// Opens a share. The connection has only paid for the allowances of one.
+    fn share(
+        &self,
+        holder: &Holder,
+        from: IpAddr,
+        traffic: &Arc<Traffic>,
+        has_allowances: bool,
+    ) -> Arc<Share> {
+        let account =
+            |budget: &Arc<Budget>| budget.open(holder.clone(), from, Some(&traffic.standing_bytes));
+        let pool = |budget, allowance| {
+            Pool::new(account(budget), if has_allowances { allowance } else { 0 })
+        };
+        // This budget counts slots, not bytes. A reserve of two lets an administrator take one.
+        let slot_holder = match holder {
+            Holder::Administrator { .. } => Holder::Administrator { reserve: 2 },
+            other => other.clone(),
+        };
         Arc::new(Share {
-            calls: pool(&self.calls, 2 * CALL_BYTES - 1),
-            streams: pool(&self.streams, STREAM_BYTES + CALL_BYTES),
-            watches: pool(&self.watches, 0),
-            output: pool(&self.output, STREAM_BYTES),
-            responses: self.responses.account(user, from),
-            large: self.large.account(user, from),
-            gateway: pool(&self.gateway, STREAM_BYTES),
+            calls: pool(&self.calls, CALLS_ALLOWANCE),
+            streams: pool(&self.streams, STREAMS_ALLOWANCE),
+            watches: pool(&self.watches, WATCHES_ALLOWANCE),
+            events: pool(&self.events, 0),
+            output: pool(&self.output, OUTPUT_ALLOWANCE),
+            responses: account(&self.responses),
+            large: self.large.open(slot_holder, from, None),
+            gateway: pool(&self.gateway, 0),
             message_bytes_max: self.message_bytes_max,
             traffic: Arc::clone(traffic),
         })
@@ -156,31 +131,43 @@ impl Shares {
 
     /// Returns the share of the unauthenticated callers at an address.
     pub(crate) fn of_unauthenticated(&mut self, from: IpAddr) -> Arc<Share> {
-        self.share_of(Holder::Unauthenticated(from))
+        self.share_of(Caller::Unauthenticated(from))
     }
 
     /// Returns the share of a user at an address, or of all callers at that address while
     /// authentication is disabled.
     pub(crate) fn of_user(&mut self, user: Option<Bytes>, from: IpAddr) -> Arc<Share> {
         self.traffic.identify();
-        self.share_of(Holder::User(user, from))
+        self.share_of(Caller::Known(user.map_or(Holder::Anonymous, Holder::User), from))
+    }
+
+    /// Returns the share of a caller on the admin socket.
+    pub(crate) fn of_administrator(&mut self, from: IpAddr) -> Arc<Share> {
+        self.traffic.identify();
+        self.share_of(Caller::Known(ADMINISTRATOR, from))
     }
 
     /// Finds or creates a share. Creating one evicts the shares that are no longer in use.
-    fn share_of(&mut self, holder: Holder) -> Arc<Share> {
-        if let Some(share) = self.all.get(&holder) {
+    fn share_of(&mut self, caller: Caller) -> Arc<Share> {
+        if let Some(share) = self.all.get(&caller) {
             return Arc::clone(share);
         }
         self.all.retain(|_, share| share.is_in_use());
-        let share = match &holder {
-            Holder::Unauthenticated(from) => {
-                self.budgets.unauthenticated.share(None, *from, &self.traffic)
+        let (budgets, holder, from) = match &caller {
+            Caller::Unauthenticated(from) => {
+                (&self.budgets.unauthenticated, &Holder::Anonymous, from)
             }
-            Holder::User(user, from) => {
-                self.budgets.users.share(user.as_ref(), *from, &self.traffic)
-            }
+            Caller::Known(holder, from) => (&self.budgets.users, holder, from),
         };
-        Arc::clone(self.all.entry(holder).or_insert(share))
+        let share = budgets.share(holder, *from, &self.traffic, self.all.is_empty());
+        Arc::clone(self.all.entry(caller).or_insert(share))
+    }
+
+    /// Returns true if the calls of any caller hold so much memory that the connection should be
+    /// throttled.
+    pub(crate) fn need_throttling(&self, is_throttled: bool) -> bool {
+        let divisor = if is_throttled { 2 * THROTTLE_DIVISOR } else { THROTTLE_DIVISOR };
+        self.all.values().any(|share| share.calls.account.holds_more_than(divisor))
     }
 
     /// Returns true if the connection holds response memory that other clients may be waiting for.

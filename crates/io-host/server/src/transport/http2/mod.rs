@@ -5,3 +5,4 @@ pub(crate) mod keepalives;
 pub(crate) mod pings;
 pub(crate) mod repoll;
 pub(crate) mod send;
+pub(crate) mod throttle;

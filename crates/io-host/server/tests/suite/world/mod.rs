@@ -83,6 +83,11 @@ impl World {
         Self::reached_by(name, count, |address, _| address)
     }
 
+    /// Starts a single node with a memory limit of `bytes`.
+    pub(crate) fn with_memory(name: &str, bytes: u64) -> Self {
+        Self::built(name, 1, |address, _| address, None, |it| it.memory_limit = Some(bytes))
+    }
+
     /// Starts a new cluster whose nodes use these certificates for peer TLS.
     pub(crate) fn secure(name: &str, count: usize, tls: &tls::Options, names: &PeerNames) -> Self {
         Self::built(name, count, |address, _| address, Some((tls, names)), |_| {})

@@ -168,7 +168,7 @@ impl Expected {
             (_, Self::Last { error: Some(_) }) => {
                 Disconnect("the client sent an unknown operation")
             }
-            (_, Self::Last { error: None }) => Disconnect("the client closed its session"),
+            (_, Self::Last { error: None }) => Disconnect::CLOSED,
             _ => return None,
         })
     }

@@ -72,6 +72,8 @@ impl Disconnect {
     pub const TOO_MANY_SESSIONS: Self = Self("too many sessions");
     /// A request exceeds [`super::Settings::max_buffer_bytes`].
     pub const FRAME_TOO_LARGE: Self = Self("the request is too large");
+    /// The client ended its session normally.
+    pub const CLOSED: Self = Self("the client closed its session");
     pub(super) const CLIENT_AHEAD: Self =
         Self("the client has seen a higher zxid than this server");
 }

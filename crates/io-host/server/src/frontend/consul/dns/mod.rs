@@ -6,7 +6,8 @@ mod source;
 use crate::auth::dispatcher::Dispatcher;
 use crate::os::socket::tune_client;
 use crate::transport::listen::{self, DnsSockets, Listener};
-use crate::transport::slots::ConnectionSlots;
+use crate::transport::slots::{ConnectionSlots, Protocol};
+use crate::transport::traffic::Traffic;
 use agent_runtime::Runtime;
 use agent_runtime::dns::{Freshness, Resolver, tcp, udp};
 use config::ConsulConfig;
@@ -33,6 +34,7 @@ pub(super) fn serve(
     let resolver = Arc::new(Resolver::new(
         Box::new(Catalog::new(dispatcher, config, agent)),
         Freshness { usual: Duration::ZERO, stale_max: Freshness::STALE_MAX },
+        dispatcher.metrics().clients.dns_bytes,
         config.settings.clone().into(),
         dispatcher.metrics().counted.dns.clone(),
         workers,
@@ -62,8 +64,12 @@ fn accept(
             tune_client(&socket).ok()?;
             let query =
                 slots.unresponsive.run(from, tcp::receive(&mut socket, &resolver)).await??;
-            let _slot = slots.client(from)?;
-            tcp::serve(socket, query, from, &resolver).await
+            let slot = slots.client(from, Protocol::Dns.bytes(false), &Traffic::default());
+            let slot = slot.inspect_err(|shortage| slots.reject(from, *shortage)).ok()?;
+            tokio::select! {
+                served = tcp::serve(socket, query, from, &resolver) => served,
+                () = slot.occupant.evicted() => None,
+            }
         };
 
         tokio::select! {

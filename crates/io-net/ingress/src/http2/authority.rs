@@ -68,7 +68,7 @@ thread_local! {
     static HUFFMAN: RefCell<HuffmanDecoder> = RefCell::new(HuffmanDecoder::new());
 }
 
-/// Scans the bytes of one connection for `:authority` values, and counts calls and pings.
+/// Scans the bytes of one connection for `:authority` values, and counts its frames.
 #[derive(Debug)]
 pub struct AuthorityRewriter {
     /// The number of bytes of the preface or the current frame that remain to be skipped.
@@ -86,6 +86,8 @@ pub struct AuthorityRewriter {
 pub struct Seen {
     /// The number of frames that start a call.
     pub calls: usize,
+    /// The number of all other frames.
+    pub others: usize,
     /// The number of pings, excluding acknowledgements.
     pub pings: usize,
 }
@@ -182,6 +184,7 @@ impl AuthorityRewriter {
                 empty.extend(found.map(|(at, filled)| Empty { frame, at: start + at, filled }));
             }
             self.seen.calls += usize::from(kind == HEADERS);
+            self.seen.others += usize::from(kind != HEADERS);
             self.seen.pings += usize::from(kind == PING && flags & ACK == 0);
             self.unread = HEAD_BYTES + length;
         }

@@ -1,0 +1,142 @@
+//! Tests that a client that obeys HTTP/2 flow control is slowed down, and never disconnected.
+
+use crate::client_memory::{Member, PUT, http2, put};
+use crate::harness::proxy::proxy;
+use crate::readers::{call, respond};
+use bytes::Bytes;
+use client::wire::{LeaseGrantRequest, LeaseKeepAliveRequest, RangeRequest};
+use futures_util::future::join_all;
+use h2::SendStream;
+use h2::client::{ResponseFuture, SendRequest};
+use http::Request;
+use ingress::frame::{Reassembler, Rules, encode};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::runtime::Runtime;
+
+const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
+
+fn begin(client: &mut SendRequest<Bytes>, path: &str) -> (ResponseFuture, SendStream<Bytes>) {
+    let head = Request::post(format!("http://trimaran{path}"));
+    let head = head.header("content-type", "application/grpc").body(()).unwrap();
+    client.send_request(head, false).expect("the connection is open")
+}
+
+/// Sends `count` renewals at once, each in its own frame, and waits for all responses.
+fn renew_at_once(url: &str, count: usize) {
+    Runtime::new().unwrap().block_on(async {
+        let socket = tls::dial(None, url).await.unwrap();
+        let (mut client, connection) = ingress::http2::client().handshake(socket).await.unwrap();
+        tokio::spawn(connection);
+        let grant = LeaseGrantRequest { id: 7, ttl: 600 };
+        let granted = respond(call(&mut client, "/etcdserverpb.Lease/LeaseGrant", &[], &grant));
+        assert_eq!(granted.await.0, "0");
+        let (response, mut requests) = begin(&mut client, KEEP_ALIVE);
+        let mut responses = response.await.unwrap().into_body();
+        let renewal = encode(&LeaseKeepAliveRequest { id: 7 });
+        (0..count).for_each(|_| requests.send_data(renewal.clone(), false).expect("send renewal"));
+        let mut reassembler = Reassembler::default();
+        let rules = Rules { bytes_max: 1 << 10, gzip: false };
+        let mut renewed = 0;
+        while renewed < count {
+            let mut piece = responses.data().await.expect("more responses").expect("a response");
+            responses.flow_control().release_capacity(piece.len()).unwrap();
+            renewed += std::iter::from_fn(|| reassembler.take(&mut piece, rules).unwrap()).count();
+        }
+    });
+}
+
+/// Regression test: the HTTP/2 library closed the connection with `too_many_data_frames`.
+#[test]
+#[ignore = "long"]
+fn a_member_serves_a_burst_of_lease_renewals() {
+    let member = Member::start("flow-renewals", 512, false);
+    member.within_limit(|| renew_at_once(&format!("http://{}", member.address), 60_000));
+}
+
+#[test]
+#[ignore = "long"]
+fn a_proxy_serves_a_burst_of_lease_renewals() {
+    let member = Member::start("flow-proxy", 512, false);
+    let (_proxy, url) = proxy(&[format!("--endpoints={}", member.address)]);
+    renew_at_once(&url, 10_000);
+}
+
+/// Regression test: each of these frames counted towards `too_many_internal_resets`, or towards
+/// `too_many_data_frames`, for the life of the connection.
+#[test]
+#[ignore = "long"]
+fn late_frames_of_rejected_calls_do_not_close_the_connection() {
+    const CALLS: u32 = 3000;
+    let frame = |kind: u8, flags: u8, stream: u32, payload: &[u8]| {
+        let length = (payload.len() as u32).to_be_bytes();
+        [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
+    };
+    let [data, headers, settings, ping, goaway] = [0, 1, 4, 6, 7];
+    // `POST /`, from the static table. It is rejected without its body being read.
+    let head = [0x83, 0x86, 0x84, 0x01, 1, b'a'];
+    let member = Member::start("flow-late", 512, false);
+    let (_proxy, proxied) = proxy(&[format!("--endpoints={}", member.address)]);
+    for url in [format!("http://{}", member.address), proxied] {
+        Runtime::new().unwrap().block_on(async {
+            let mut socket = tls::dial(None, &url).await.unwrap();
+            // Sends frames, and reads until the server has sent a frame of this kind and stream.
+            let mut exchange = async |sent: &[u8], until: (u8, u32)| {
+                socket.write_all(sent).await.unwrap();
+                loop {
+                    let [_, high, low, kind] = socket.read_u32().await.unwrap().to_be_bytes();
+                    let (_flags, stream) = (socket.read_u8().await, socket.read_u32().await);
+                    let mut payload = vec![0; u16::from_be_bytes([high, low]).into()];
+                    socket.read_exact(&mut payload).await.unwrap();
+                    assert_ne!(kind, goaway, "{url}: {}", payload.escape_ascii());
+                    if (kind, stream.unwrap()) == until {
+                        return;
+                    }
+                }
+            };
+            let preface = [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", &frame(settings, 0, 0, &[])[..]];
+            exchange(&preface.concat(), (settings, 0)).await;
+            let streams = || (0..CALLS).map(|n| 2 * n + 1);
+            for stream in streams() {
+                exchange(&frame(headers, 4, stream, &head), (headers, stream)).await;
+            }
+            let mut late = Vec::from_iter(streams().flat_map(|it| frame(data, 0, it, b"late")));
+            late.extend(frame(ping, 0, 0, &[0; 8]));
+            exchange(&late, (ping, 0)).await;
+        });
+    }
+}
+
+/// The puts take up more memory than their connections may use. On a busy machine, the keyspace can
+/// still reject some of them because it is slow to apply its log.
+#[test]
+#[ignore = "long"]
+fn a_writer_with_thousands_of_large_puts_in_flight_is_slowed_down() {
+    let member = Member::start("flow-puts", 1024, false);
+    let url = format!("http://{}", member.address);
+    let runtime = Runtime::new().unwrap();
+    let write = async || {
+        let mut client = http2(None, &url).await;
+        let puts = (0..1000).map(|_| respond(call(&mut client, PUT, &[], &put("k", 100_000))));
+        join_all(puts).await.iter().filter(|it| it.0 != "0").count()
+    };
+    let bystander = async {
+        let mut client = http2(None, &url).await;
+        loop {
+            let read = RangeRequest { key: vec![1; 100_000].into(), ..Default::default() };
+            let (code, _) = respond(call(&mut client, "/etcdserverpb.KV/Range", &[], &read)).await;
+            assert_eq!(code, "0", "another client was rejected");
+        }
+    };
+    let rejected = member.within_limit(|| {
+        runtime.block_on(async {
+            tokio::select! {
+                rejected = join_all([write(), write()]) => rejected,
+                never = bystander => never,
+            }
+        })
+    });
+    println!("rejected puts: {rejected:?}");
+    let over_budget = r#"trimaran_client_budget_refused_total{budget="calls",callers="users"}"#;
+    assert_eq!(member.metric(over_budget), 0);
+    assert!(member.metric("trimaran_client_connections_throttled_total") > 0);
+}

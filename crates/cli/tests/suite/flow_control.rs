@@ -1,6 +1,7 @@
 //! Tests that a client that obeys HTTP/2 flow control is slowed down, and never disconnected.
 
 use crate::client_memory::{Member, PUT, http2, put};
+use crate::harness::TIMEOUT;
 use crate::harness::proxy::proxy;
 use crate::readers::{call, respond};
 use bytes::Bytes;
@@ -10,38 +11,127 @@ use h2::SendStream;
 use h2::client::{ResponseFuture, SendRequest};
 use http::Request;
 use ingress::frame::{Reassembler, Rules, encode};
+use proto::v3lockpb::LockRequest;
+use std::future::poll_fn;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Runtime;
+use tokio::time::timeout;
 
 const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 
-fn begin(client: &mut SendRequest<Bytes>, path: &str) -> (ResponseFuture, SendStream<Bytes>) {
+pub(crate) fn begin(
+    client: &mut SendRequest<Bytes>,
+    path: &str,
+) -> (ResponseFuture, SendStream<Bytes>) {
     let head = Request::post(format!("http://trimaran{path}"));
     let head = head.header("content-type", "application/grpc").body(()).unwrap();
     client.send_request(head, false).expect("the connection is open")
 }
 
-/// Sends `count` renewals at once, each in its own frame, and waits for all responses.
+/// Returns once flow control has let all of `data` through.
+async fn send(stream: &mut SendStream<Bytes>, mut data: Bytes, is_last: bool) {
+    while !data.is_empty() {
+        stream.reserve_capacity(data.len());
+        let capacity = timeout(TIMEOUT, poll_fn(|context| stream.poll_capacity(context))).await;
+        let capacity = capacity.expect("the window reopens").unwrap().unwrap();
+        stream
+            .send_data(data.split_to(capacity.min(data.len())), is_last && data.is_empty())
+            .unwrap();
+    }
+}
+
+async fn grant(client: &mut SendRequest<Bytes>, id: i64) {
+    let grant = LeaseGrantRequest { id, ttl: 600 };
+    assert_eq!(respond(call(client, "/etcdserverpb.Lease/LeaseGrant", &[], &grant)).await.0, "0");
+}
+
+/// Sends `count` renewals of lease 7 at once, each in its own frame, and waits for all responses.
+/// The lease does not have to exist.
+pub(crate) async fn renew(client: &mut SendRequest<Bytes>, count: usize) {
+    let (response, mut requests) = begin(client, KEEP_ALIVE);
+    let (head, mut responses) = response.await.unwrap().into_parts();
+    assert!(!head.headers.contains_key("grpc-status"), "{head:?}");
+    let renewal = encode(&LeaseKeepAliveRequest { id: 7 });
+    (0..count).for_each(|_| requests.send_data(renewal.clone(), false).expect("send renewal"));
+    let mut reassembler = Reassembler::default();
+    let rules = Rules { bytes_max: 1 << 10, gzip: false };
+    let mut renewed = 0;
+    while renewed < count {
+        let piece = timeout(TIMEOUT, responses.data()).await.expect("the renewals get through");
+        let mut piece = piece.expect("more responses").expect("a response");
+        responses.flow_control().release_capacity(piece.len()).unwrap();
+        renewed += std::iter::from_fn(|| reassembler.take(&mut piece, rules).unwrap()).count();
+    }
+}
+
 fn renew_at_once(url: &str, count: usize) {
     Runtime::new().unwrap().block_on(async {
-        let socket = tls::dial(None, url).await.unwrap();
-        let (mut client, connection) = ingress::http2::client().handshake(socket).await.unwrap();
-        tokio::spawn(connection);
-        let grant = LeaseGrantRequest { id: 7, ttl: 600 };
-        let granted = respond(call(&mut client, "/etcdserverpb.Lease/LeaseGrant", &[], &grant));
-        assert_eq!(granted.await.0, "0");
-        let (response, mut requests) = begin(&mut client, KEEP_ALIVE);
-        let mut responses = response.await.unwrap().into_body();
-        let renewal = encode(&LeaseKeepAliveRequest { id: 7 });
-        (0..count).for_each(|_| requests.send_data(renewal.clone(), false).expect("send renewal"));
-        let mut reassembler = Reassembler::default();
-        let rules = Rules { bytes_max: 1 << 10, gzip: false };
-        let mut renewed = 0;
-        while renewed < count {
-            let mut piece = responses.data().await.expect("more responses").expect("a response");
-            responses.flow_control().release_capacity(piece.len()).unwrap();
-            renewed += std::iter::from_fn(|| reassembler.take(&mut piece, rules).unwrap()).count();
+        let mut client = http2(None, url).await;
+        grant(&mut client, 7).await;
+        renew(&mut client, count).await;
+    });
+}
+
+/// The requests of these calls are several times as large as the proxy's connection window.
+#[test]
+fn calls_that_wait_at_a_proxy_do_not_hold_up_lease_renewals() {
+    let member = Member::start("flow-waiting", 512, false);
+    let (_proxy, url) = proxy(&[format!("--endpoints={}", member.address)]);
+    Runtime::new().unwrap().block_on(async {
+        let mut client = http2(None, &url).await;
+        let mut waiting = Vec::new();
+        for lease in 1..=40 {
+            grant(&mut http2(None, &url).await, lease).await;
+            let (response, mut request) = begin(&mut client, "/v3lockpb.Lock/Lock");
+            send(
+                &mut request,
+                encode(&LockRequest { name: vec![b'n'; 100_000].into(), lease }),
+                true,
+            )
+            .await;
+            waiting.push(response);
         }
+        renew(&mut client, 10).await;
+    });
+}
+
+/// These streams are stuck, because their responses are not read. Each fits in its own window, but
+/// together they exceed the connection's.
+#[test]
+fn streams_that_are_stuck_do_not_hold_up_lease_renewals() {
+    let member = Member::start("flow-stuck", 512, false);
+    let (_proxy, proxied) = proxy(&[format!("--endpoints={}", member.address)]);
+    for (url, renewals) in [(format!("http://{}", member.address), 140_000), (proxied, 35_000)] {
+        Runtime::new().unwrap().block_on(async {
+            let socket = tls::dial(None, &url).await.unwrap();
+            let mut builder = ingress::http2::client();
+            builder.initial_window_size(100).initial_connection_window_size(1 << 30);
+            let (mut client, connection) = builder.handshake(socket).await.unwrap();
+            tokio::spawn(connection);
+            let backlog = Bytes::from(encode(&LeaseKeepAliveRequest { id: 7 }).repeat(renewals));
+            let mut stuck = Vec::new();
+            for _ in 0..12 {
+                let (response, mut requests) = begin(&mut client, KEEP_ALIVE);
+                send(&mut requests, backlog.clone(), false).await;
+                stuck.push((response, requests));
+            }
+            renew(&mut client, 10).await;
+        });
+    }
+}
+
+/// The puts are twice as large as the memory that their connection may use.
+#[test]
+#[ignore = "long"]
+fn a_proxy_slows_down_a_writer_of_large_puts_and_still_renews_its_leases() {
+    let member = Member::start("flow-proxy-puts", 1024, false);
+    let (_proxy, url) =
+        proxy(&[format!("--endpoints={}", member.address), "--memory-limit=512MiB".into()]);
+    Runtime::new().unwrap().block_on(async {
+        let mut client = http2(None, &url).await;
+        let puts = (0..1000).map(|_| respond(call(&mut client, PUT, &[], &put("k", 100_000))));
+        let (outcomes, ()) = tokio::join!(join_all(puts), renew(&mut client, 1000));
+        assert_eq!(outcomes.iter().filter(|it| it.0 != "0").count(), 0);
     });
 }
 
@@ -58,7 +148,7 @@ fn a_member_serves_a_burst_of_lease_renewals() {
 fn a_proxy_serves_a_burst_of_lease_renewals() {
     let member = Member::start("flow-proxy", 512, false);
     let (_proxy, url) = proxy(&[format!("--endpoints={}", member.address)]);
-    renew_at_once(&url, 10_000);
+    renew_at_once(&url, 30_000);
 }
 
 /// Regression test: each of these frames counted towards `too_many_internal_resets`, or towards

@@ -1,5 +1,6 @@
 //! The proxy's memory and time limits (docs/reference/limits.md).
 
+use ingress::http2::Windows;
 use std::time::Duration;
 
 /// The memory for clients if the process's memory limit is unknown, and the least that a proxy
@@ -7,10 +8,10 @@ use std::time::Duration;
 pub(crate) const MEMORY_BYTES_UNLIMITED: usize = 2 << 30;
 pub(crate) const MEMORY_BYTES_MIN: usize = 16 << 20;
 
-/// The memory of an idle connection, including its task and the buffers of its protocol library.
+/// The resident memory of an idle connection, including its task and the buffers of its protocol library.
 /// A TLS session takes `TLS_BYTES` more.
-pub(crate) const CONNECTION_BYTES: usize = 44 << 10;
-pub(crate) const TLS_BYTES: usize = 16 << 10;
+pub(crate) const CONNECTION_BYTES: usize = 28 << 10;
+pub(crate) const TLS_BYTES: usize = 9 << 10;
 
 /// Reading from a connection pauses while its unprocessed frames take up this much memory.
 pub(crate) const BACKLOG_BYTES_MAX: usize = 1 << 20;
@@ -68,5 +69,4 @@ pub(crate) const WATCH_STALL_TIME: Duration = Duration::from_secs(1);
 pub(crate) const HEADER_BYTES: usize = 160;
 
 /// The HTTP/2 flow control windows for a client's streams and connection.
-pub(crate) const STREAM_WINDOW_BYTES: u32 = 256 << 10;
-pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 1 << 20;
+pub(crate) const WINDOWS: Windows = Windows { stream: 256 << 10, connection: 1 << 20 };

@@ -88,10 +88,11 @@ impl AsyncRead for Socket {
             let Some(authority) = self.authority.as_mut().filter(|_| !read.is_empty()) else {
                 break;
             };
+            let bytes = read.len();
             let ready = authority.rewrite(read);
             buffer.set_filled(before + ready);
             let seen = authority.take_seen();
-            self.pacer.on_read(seen);
+            self.pacer.on_read(bytes, seen);
         }
         Poll::Ready(Ok(()))
     }

@@ -1,6 +1,7 @@
 //! Limits on requests and on the queues between the sockets and the lane.
 
 use base::limits::{FRAME_BYTES_MAX, REQUEST_BYTES_IN_FLIGHT_MAX, REQUESTS_MAX};
+use ingress::http2::Windows;
 use std::time::Duration;
 
 /// Maximum bytes of peer frames that may be queued for the lane, per class. Socket readers block at
@@ -19,15 +20,21 @@ pub(crate) const LIST_ENTRIES_MAX: usize = 1 << 10;
 pub(crate) const CALL_BYTES: usize = REQUEST_BYTES_IN_FLIGHT_MAX / REQUESTS_MAX;
 
 /// Fixed overhead charged for each long-lived call, in addition to its message sizes.
-pub(crate) const STREAM_BYTES: usize = 16 << 10;
+pub(crate) const STREAM_BYTES: usize = 12 << 10;
+pub(crate) const KEEP_ALIVE_STREAM_BYTES: usize = 7 << 10;
 
-/// The memory of an idle connection, including its task and the buffers of its protocol library.
-/// A TLS session takes `TLS_BYTES` more. A DNS connection buffers a response of up to 64 KiB.
-pub(crate) const HTTP2_CONNECTION_BYTES: usize = 32 << 10;
-pub(crate) const HTTP1_CONNECTION_BYTES: usize = 24 << 10;
-pub(crate) const ZOOKEEPER_CONNECTION_BYTES: usize = 12 << 10;
+/// The resident memory of an idle connection, including its task and the buffers of its protocol library.
+/// The `client_memory` tests of the CLI print it beside the charge. A TLS session takes
+/// `TLS_BYTES` more. A DNS connection buffers a response of up to 64 KiB.
+pub(crate) const HTTP2_CONNECTION_BYTES: usize = 20 << 10;
+pub(crate) const HTTP1_CONNECTION_BYTES: usize = 20 << 10;
+pub(crate) const ZOOKEEPER_CONNECTION_BYTES: usize = 14 << 10;
 pub(crate) const DNS_CONNECTION_BYTES: usize = 68 << 10;
-pub(crate) const TLS_BYTES: usize = 16 << 10;
+pub(crate) const TLS_BYTES: usize = 9 << 10;
+
+/// The HTTP/2 flow control windows. A stream window holds several small requests, and a connection
+/// window holds a few of the largest.
+pub(crate) const WINDOWS: Windows = Windows { stream: 1 << 20, connection: 8 << 20 };
 
 /// The output that an HTTP/2 connection's socket and TLS session can hold while the client is not
 /// reading.

@@ -170,12 +170,15 @@ groups:
           action: Search the member's log for "slow request". These lines include a breakdown of the latency.
           guide: docs/deploy/zones.md
       - alert: TrimaranConnectionsAlmostExhausted
-        expr: trimaran_client_connections / trimaran_client_connections_max > 0.8
+        expr: >-
+          trimaran_client_connections / trimaran_client_connections_max > 0.8
+          or sum without (budget, callers) (trimaran_client_budget_used{budget=~"connections|streams|watches|leases",callers="users"})
+          / sum without (budget, callers) (trimaran_client_budget_max{budget="connections",callers="users"}) > 0.8
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of its client connection limit."
-          action: Look for a client that leaks connections, or raise the open file limit.
+          action: Look for a client that leaks connections or watches, or raise the open file limit or the memory limit.
           guide: docs/reference/limits.md
       - alert: TrimaranMemoryAlmostExhausted
         expr: process_resident_memory_bytes / (trimaran_memory_limit_bytes > 0) > 0.85

@@ -12,7 +12,6 @@ use crate::upstream::head::{HAS_LEADER, Head, KEYSPACE};
 use crate::watch;
 use client::driver::PROXIED;
 use client_core::{CallPlan, Placement, Repeat};
-use h2::RecvStream;
 use http::header::CONTENT_TYPE;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderValue, Request};
@@ -69,10 +68,9 @@ fn method(path: &str) -> Option<Method> {
 }
 
 /// Serves one call to completion.
-pub(crate) async fn serve(client: Arc<Client>, request: Request<RecvStream>, mut output: Output) {
+pub(crate) async fn serve(client: Arc<Client>, request: Request<Inflow>, mut output: Output) {
     let metrics = &client.shared.cluster.metrics;
     metrics.calls.inc();
-    let request = request.map(Inflow::new);
     let inflow = request.body().clone();
     let mut unread = client.account.nothing();
     let charge = |bytes| unread.try_resize(bytes).is_ok();

@@ -26,24 +26,32 @@ pub(super) async fn keep_alive(
     output: &mut Output,
 ) -> Result<(), Status> {
     output.begin(HeaderMap::new());
-    let renew = |mut request: Frame| async move {
-        request.charge.try_grow(CALL_BYTES)?;
+    let renew = |request: Frame| async move {
+        // Move all of the request, so that its charge lasts as long as the call.
+        let Frame { bytes, charge: _charge } = request;
         cluster
-            .unary(head, CallPlan::new(Placement::Leader, Repeat::Read), request.bytes.clone())
+            .unary(head, CallPlan::new(Placement::Leader, Repeat::Read), bytes)
             .await
             .map(|reply| reply.frame)
     };
     let mut renewals = FuturesOrdered::new();
     let mut is_open = true;
     while is_open || !renewals.is_empty() {
+        // While the budget is exhausted, leases are renewed one at a time, because ending the
+        // stream would let them expire.
+        let has_capacity =
+            renewals.is_empty() || renewals.len() < RENEWALS_MAX && !head.account.account.is_full();
         tokio::select! {
             status = output.gone() => return Err(status),
             Some(reply) = renewals.next() => {
                 output.send(reply?).await?;
                 cluster.maybe_refresh(head);
             }
-            request = requests.next(), if is_open && renewals.len() < RENEWALS_MAX => match request? {
-                Some(request) => renewals.push_back(renew(request)),
+            request = requests.next(), if is_open && has_capacity => match request? {
+                Some(mut request) => {
+                    request.charge.resize(request.charge.bytes() + CALL_BYTES);
+                    renewals.push_back(renew(request));
+                }
                 None => is_open = false,
             },
         }

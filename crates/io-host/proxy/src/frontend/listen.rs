@@ -3,9 +3,9 @@
 use super::pages::Pages;
 use crate::agent::HostAgent;
 use crate::bounds::{
-    ALLOWANCE_BYTES, BACKLOG_BYTES_MAX, CALL_BYTES, CONNECTION_BYTES, CONNECTION_WINDOW_BYTES,
-    HANDSHAKE_TIMEOUT, HEADER_LIST_BYTES_MAX, REQUEST_BYTES_MAX, STALLED_BYTES_MAX,
-    STREAM_WINDOW_BYTES, TLS_BYTES, TRANSFER_TIMEOUT,
+    ALLOWANCE_BYTES, BACKLOG_BYTES_MAX, CALL_BYTES, CONNECTION_BYTES, HANDSHAKE_TIMEOUT,
+    HEADER_LIST_BYTES_MAX, REQUEST_BYTES_MAX, STALLED_BYTES_MAX, TLS_BYTES, TRANSFER_TIMEOUT,
+    WINDOWS,
 };
 use crate::budget::{self, Account, TOO_MANY_CONNECTIONS};
 use crate::call::context::{Client, Shared};
@@ -26,7 +26,7 @@ use ingress::budget::{Budget, Reservation};
 use ingress::evict::EvictOldest;
 use ingress::gateway::{self, Allowance, Gateway, RequestBody, Reserved, ResponseBody};
 use ingress::guard::{Guard, Target};
-use ingress::http2::{CALL_STATE_BYTES, Inflow, TABLE_STEP_BYTES};
+use ingress::http2::{CALL_STATE_BYTES, Inflow, TABLE_STEP_BYTES, Throttle};
 use ingress::sniff::WireProtocol;
 use ingress::task;
 use prometheus_client::registry::Registry;
@@ -345,9 +345,7 @@ impl Frontend {
         mut closing: watch::Receiver<()>,
     ) -> Result<(), h2::Error> {
         let pacer = Arc::clone(&socket.pacer);
-        let handshake = ingress::http2::server()
-            .initial_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        let handshake = ingress::http2::server(WINDOWS)
             .max_header_list_size(HEADER_LIST_BYTES_MAX)
             .handshake(socket);
         let Ok(connection) = Box::pin(timeout(HANDSHAKE_TIMEOUT, handshake)).await else {
@@ -357,11 +355,19 @@ impl Frontend {
         let mut connection = connection?;
         // The library's tables never shrink, so they stay charged at their peak size.
         let mut tables = self.shared.connection_memory.address_account(client.from).nothing();
+        let mut throttle = Throttle::new(WINDOWS);
         let mut is_closing = false;
         let mut closed = pin!(closing.changed());
         loop {
             let accept = poll_fn(|context| {
+                throttle.register(context);
+                throttle.check(pacer.read(), std::iter::once(&*client.account.account));
+                throttle.apply(&mut connection);
                 let call = connection.poll_accept(context);
+                // This poll may have read the acknowledgement that a change was waiting for.
+                if throttle.apply(&mut connection) {
+                    context.waker().wake_by_ref();
+                }
                 // Each call holds a reference to the client.
                 let bytes = pacer.backlog().max(Arc::strong_count(client) * CALL_STATE_BYTES);
                 if bytes > tables.amount() + TABLE_STEP_BYTES {
@@ -392,6 +398,7 @@ impl Frontend {
             if admission == Admission::Overflow {
                 connection.graceful_shutdown();
             }
+            let request = request.map(|body| Inflow::new(body, throttle.valve()));
             self.begin(Arc::clone(client), gateway.as_ref(), admission, request, respond);
         }
     }
@@ -402,7 +409,7 @@ impl Frontend {
         client: Arc<Client>,
         gateway: Option<&Arc<Gateway>>,
         admission: Admission,
-        request: Request<h2::RecvStream>,
+        request: Request<Inflow>,
         respond: SendResponse<Unsent>,
     ) {
         let path = request.uri().path();
@@ -422,7 +429,6 @@ impl Frontend {
             let frontend = Arc::clone(self);
             let gateway = gateway.cloned();
             task::spawn(async move {
-                let request = request.map(Inflow::new);
                 let inflow = request.body().clone();
                 let mut unread = client.account.nothing();
                 let page = pin!(frontend.send_page(&client, gateway, admission, request, respond));

@@ -30,6 +30,8 @@ pub(crate) struct Messages {
     unread: Bytes,
     reassembler: Reassembler,
     charge: Charge,
+    /// True if the body is a single request, which has to take turns on a throttled connection.
+    takes_turns: bool,
 }
 
 /// The source of a call's messages.
@@ -42,7 +44,7 @@ pub(crate) enum Body {
 }
 
 impl Body {
-    /// Returns the next chunk, and reopens the flow control window for it.
+    /// Returns the next chunk, and lets the sender continue.
     async fn next(&mut self) -> Option<Result<Bytes, h2::Error>> {
         match self {
             Self::Requests(body) => body.next().await,
@@ -80,6 +82,7 @@ impl Messages {
             unread: Bytes::new(),
             reassembler: Reassembler::default(),
             charge: account.nothing(),
+            takes_turns: false,
         }
     }
 
@@ -101,6 +104,14 @@ impl Messages {
                     charge: std::mem::replace(&mut self.charge, next),
                 }));
             }
+            if let Body::Requests(body) = &self.body
+                && self.takes_turns
+                && let Some(bytes) = self.reassembler.announced_bytes(self.rules)
+            {
+                body.expect(bytes);
+            }
+            // An empty slice would keep the last chunk alive.
+            self.unread = Bytes::new();
             match self.body.next().await {
                 Some(Ok(piece)) => self.unread = piece,
                 Some(Err(why)) if Inflow::is_overflow(&why) => return Err(Progress::over_budget()),
@@ -117,14 +128,24 @@ impl Messages {
 
     /// Reads a request that must consist of exactly one message.
     pub(crate) async fn only(mut self) -> Result<Frame, Status> {
-        let read = async {
-            match (self.next().await?, self.next().await?) {
-                (Some(frame), None) => Ok(frame),
-                _ => Err(Status::internal("grpc: expected exactly one request message")),
+        self.takes_turns = true;
+        match (self.next_in_time().await?, self.next_in_time().await?) {
+            (Some(frame), None) => Ok(frame),
+            _ => Err(Status::internal("grpc: expected exactly one request message")),
+        }
+    }
+
+    /// Like [`Self::next`], but fails if the client is too slow.
+    async fn next_in_time(&mut self) -> Result<Option<Frame>, Status> {
+        loop {
+            if let Ok(next) = timeout(TRANSFER_TIMEOUT, self.next()).await {
+                return next;
             }
-        };
-        let late = |_| Status::deadline_exceeded("trimaran proxy: timed out reading the request");
-        timeout(TRANSFER_TIMEOUT, read).await.map_err(late)?
+            if !matches!(&self.body, Body::Requests(body) if body.take_delayed()) {
+                let why = "trimaran proxy: timed out reading the request";
+                return Err(Status::deadline_exceeded(why));
+            }
+        }
     }
 
     /// Returns the trailers of a response. Call this after the last message has been read.

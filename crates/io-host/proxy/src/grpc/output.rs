@@ -1,7 +1,7 @@
 //! Sends the response of a call to its client.
 
 use super::message::Frame;
-use crate::bounds::STREAM_WINDOW_BYTES;
+use crate::bounds::WINDOWS;
 use bytes::Buf;
 use h2::SendStream;
 use h2::server::SendResponse;
@@ -57,7 +57,7 @@ impl Output {
         while stream.capacity() == 0 {
             // The call reads nothing from its member while it waits, so reserve memory for the
             // responses that arrive in the meantime.
-            let _unread = frame.charge.pool().try_charge(STREAM_WINDOW_BYTES as usize)?;
+            let _unread = frame.charge.pool().try_charge(WINDOWS.stream as usize)?;
             let capacity = poll_fn(|context| stream.poll_capacity(context)).await;
             capacity.and_then(Result::ok).ok_or_else(cancelled)?;
         }

@@ -7,6 +7,7 @@ use super::authenticator::logins::Logins;
 use super::call::Call;
 use crate::error::ServerError;
 use crate::metrics::Metrics;
+use crate::transport::budget::budgets::Callers;
 use crate::transport::budget::share::{Share, Shares};
 use crate::transport::identity::Origin;
 use api::etcd::error::Status;
@@ -97,6 +98,15 @@ impl Gate {
     /// Returns true if authentication is enabled and the caller is anonymous.
     pub(crate) fn is_unauthenticated(&self, call: &Call) -> bool {
         matches!(call.caller(), Caller::Anonymous) && self.requires_users()
+    }
+
+    /// Returns whose budgets a connection is charged to before it has made a request.
+    pub(crate) fn new_callers(&self) -> Callers {
+        let level = self.known_protection().map_or(Level::Open, level_of);
+        match self.requires_users() || !RouteClass::EtcdData.is_served_at(level) {
+            true => Callers::Unauthenticated,
+            false => Callers::Users,
+        }
     }
 
     /// Returns the budget share that the call is charged to.

@@ -7,23 +7,22 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
 use super::http::{HttpClient, HttpRoutes, http1};
-use super::http2::connection::{Admission, Connection, ServiceContext};
+use super::http2::connection::{Access, Connection, ServiceContext};
 use super::http2::unary::Method;
 use super::zookeeper;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::users;
+use crate::bounds::WINDOWS;
 use crate::os::process::files_max;
 use crate::os::socket::tune_client;
 use crate::peer::tunnel::AdminConnection;
-use crate::transport::budget::Reservation;
-use crate::transport::budget::budgets::Budgets;
+use crate::transport::admission::Admission;
+use crate::transport::budget::budgets::{Budgets, Callers};
 use crate::transport::budget::share::HTTP2_ALLOWANCE_BYTES;
 use crate::transport::budget::shedding;
 use crate::transport::client_socket::ClientSocket;
-use crate::transport::http_slot::HttpSlot;
 use crate::transport::http2::pings::Pings;
 use crate::transport::http2::repoll::Repoll;
-use crate::transport::http2::throttle::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES};
 use crate::transport::identity::Origin;
 use crate::transport::listen::{self, DnsSockets, Listener};
 use crate::transport::slots::{ConnectionSlots, Protocol, Shortage};
@@ -96,9 +95,8 @@ pub(crate) async fn serve(
     let counted = &dispatcher.metrics().counted;
     let memory = &dispatcher.metrics().clients;
     let budgets = Arc::new(Budgets::new(memory, counted, dispatcher.settings.request_limits.bytes));
-    let connections = Arc::clone(&budgets.connections);
     let (slots, mut closed) =
-        ConnectionSlots::new(files_max(), connections, memory.unadmitted_bytes, counted);
+        ConnectionSlots::new(files_max(), Arc::clone(&budgets), memory.unadmitted_bytes, counted);
     if dispatcher.exposure.has_unverified_peers {
         warn!(
             "the peer port does not verify certificates: anyone who can reach it can \
@@ -115,9 +113,8 @@ pub(crate) async fn serve(
     // The pacer is not one of the `tasks`, because watches need it until their connections close.
     task::spawn(Arc::clone(&dispatcher.watch_pacer).run());
     let mut tasks = JoinSet::new();
-    let occupants = Arc::clone(&slots.occupants);
     let metrics = Arc::clone(dispatcher.metrics());
-    tasks.spawn(shedding::run(occupants, Arc::clone(&budgets), metrics).boxed());
+    tasks.spawn(shedding::run(Arc::clone(&budgets), metrics).boxed());
     let consul = consul::start(
         &mut tasks,
         listeners.dns,
@@ -263,44 +260,49 @@ fn start(
     let is_secure = socket.is_secure();
     let stream = ClientSocket { start, ..client_socket(Either::Left(socket), protocol, &shared) };
     let traffic = &stream.traffic;
-    let gateway = endpoint.has_gateway.then(|| gateway(&origin, traffic, &shared, &slots));
+    let kind = if protocol == WireProtocol::Http1 { Protocol::Http1 } else { Protocol::Http2 };
+    let bytes = kind.bytes(is_secure);
+    let admission = Arc::new(Admission::new(slots.clone(), from.ip(), bytes, Arc::clone(traffic)));
+    let gateway =
+        endpoint.has_gateway.then(|| gateway(&origin, traffic, &shared, &admission, bytes));
     origin.is_admin_socket = endpoint.is_administrative;
     let client = HttpClient { origin, gateway };
-    let slot = |protocol: Protocol| {
-        HttpSlot::new(slots.clone(), from.ip(), protocol.bytes(is_secure), Arc::clone(traffic))
-    };
     if protocol == WireProtocol::Http1 {
         let budgets = Arc::clone(&shared.budgets);
         let routes = Arc::clone(&shared.http);
-        return Some(http1::serve(slot(Protocol::Http1), stream, client, budgets, routes).boxed());
+        return Some(http1::serve(admission, stream, client, budgets, routes).boxed());
     }
-    let slot = Arc::new(slot(Protocol::Http2));
-    let admission = match (!endpoint.is_for_probes()).then(|| slot.try_admit()) {
-        Some(Ok(())) => Admission::Client,
+    let gate = &shared.dispatcher.gate;
+    let callers = if endpoint.is_administrative { Callers::Users } else { gate.new_callers() };
+    let admitted = (!endpoint.is_for_probes()).then(|| admission.try_admit(callers));
+    if admitted == Some(Ok(())) && !gate.requires_users() {
+        traffic.identify();
+    }
+    let access = match admitted {
+        Some(Ok(())) if callers == Callers::Users => Access::Client,
         // With TLS, health checks also negotiate HTTP/2, and they must still pass.
         Some(Err(Shortage::Files)) if !is_secure => {
             slots.reject(from.ip(), Shortage::Files);
             return None;
         }
-        Some(Err(_)) => Admission::Pending(Arc::clone(&slot)),
-        None => Admission::ProbesOnly,
+        Some(_) => Access::Pending(Arc::clone(&admission)),
+        None => Access::ProbesOnly,
     };
-    slot.on_probe();
+    admission.on_probe();
     // gRPC clients use their other connections until the handshake completes. They would not retry
     // a write whose token was rejected.
     let needs_token_key = !endpoint.is_for_probes() && !endpoint.is_administrative;
-    let tables = slots.memory(from.ip(), traffic);
     let connect = Box::pin(async move {
         if needs_token_key {
             shared.dispatcher.gate.await_token_key().await;
         }
-        connect_http2(stream, client, shared, admission, tables).await
+        connect_http2(stream, client, shared, access).await
     });
     Some(Box::pin(async move {
         tokio::select! {
             biased;
             () = serve_http2(connect) => {}
-            () = slot.evicted() => {}
+            () = admission.evicted() => {}
         }
     }))
 }
@@ -323,17 +325,18 @@ fn client_socket(
 }
 
 /// Creates the JSON gateway for a connection. The gateway makes gRPC calls on behalf of the same
-/// client, over an in-memory connection.
+/// client, over an in-memory connection. `bytes` is the charge for the connection without it.
 fn gateway(
     origin: &Origin,
     traffic: &Arc<Traffic>,
     shared: &Arc<ServiceContext>,
-    slots: &ConnectionSlots,
+    admission: &Arc<Admission>,
+    bytes: usize,
 ) -> Arc<Gateway> {
     let origin = origin.clone();
     let traffic = Arc::clone(traffic);
     let shared = Arc::clone(shared);
-    let slots = slots.clone();
+    let admission = Arc::clone(admission);
     Gateway::new(move |stream| {
         let shared = Arc::new(ServiceContext { serves_grpc: true, ..(*shared).clone() });
         let stream = ClientSocket {
@@ -341,10 +344,11 @@ fn gateway(
             ..client_socket(Either::Right(stream), WireProtocol::Http2, &shared)
         };
         let client = HttpClient { origin: origin.clone(), gateway: None };
-        let [mut memory, tables] = [(); 2].map(|()| slots.memory(origin.from, &traffic));
-        memory.resize(ingress::gateway::CONNECTION_BYTES + HTTP2_ALLOWANCE_BYTES);
-        let connect = Box::pin(connect_http2(stream, client, shared, Admission::Client, tables));
-        task::spawn(serve_http2(connect).map(move |()| drop(memory)));
+        admission.grow_to(bytes + ingress::gateway::CONNECTION_BYTES + HTTP2_ALLOWANCE_BYTES);
+        if !shared.dispatcher.gate.requires_users() {
+            stream.traffic.identify();
+        }
+        task::spawn(serve_http2(Box::pin(connect_http2(stream, client, shared, Access::Client))));
     })
 }
 
@@ -364,22 +368,17 @@ async fn connect_http2(
     stream: ClientSocket,
     client: HttpClient,
     shared: Arc<ServiceContext>,
-    admission: Admission,
-    tables: Reservation,
+    access: Access,
 ) -> Option<Box<Connection>> {
     let from = client.origin.from;
     let calls = stream.pings.calls();
     let traffic = Arc::clone(&stream.traffic);
-    let handshake = ingress::http2::server()
-        .initial_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+    let handshake = ingress::http2::server(WINDOWS)
         .max_header_list_size(HEADER_LIST_BYTES_MAX)
         .handshake::<_, Bytes>(stream);
     match timeout(HANDSHAKE_TIMEOUT, handshake).await {
         Ok(Ok(http2)) => {
-            return Some(Box::new(Connection::new(
-                shared, client, http2, calls, traffic, admission, tables,
-            )));
+            return Some(Box::new(Connection::new(shared, client, http2, calls, traffic, access)));
         }
         Ok(Err(why)) => debug!(%from, %why, "HTTP/2 handshake failed"),
         Err(_) => info!(%from, "closed client connection: the HTTP/2 handshake timed out"),

@@ -6,8 +6,8 @@ pub(crate) mod budget;
 pub(crate) mod certificates;
 pub(crate) mod client_socket;
 
+pub(crate) mod admission;
 pub(crate) mod http2;
-pub(crate) mod http_slot;
 pub(crate) mod identity;
 pub(crate) mod listen;
 pub(crate) mod slots;

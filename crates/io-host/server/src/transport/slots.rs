@@ -3,15 +3,16 @@
 //! everything else (mainly peers).
 
 use super::budget::Reservation;
+use super::budget::budgets::{Budgets, Callers};
 use super::budget::share::{ADMINISTRATOR, ALLOWANCE_BYTES, HTTP2_ALLOWANCE_BYTES};
-use super::budget::shedding::{Occupant, Occupants};
+use super::budget::shedding::Occupant;
 use super::traffic::Traffic;
 use crate::bounds::{
     DNS_CONNECTION_BYTES, HTTP1_CONNECTION_BYTES, HTTP2_CONNECTION_BYTES, TLS_BYTES,
     WAITING_CONNECTION_BYTES, ZOOKEEPER_CONNECTION_BYTES,
 };
 use crate::metrics::LiveMetrics;
-use ingress::budget::{Budget, Holder};
+use ingress::budget::Holder;
 use ingress::evict::EvictOldest;
 use ingress::network::Tally;
 use parking_lot::Mutex;
@@ -45,10 +46,11 @@ pub(crate) struct ConnectionSlots {
     /// Connections that have not been admitted as clients. They can request health checks, metrics
     /// and the status, and be told why anything else is rejected.
     pub(crate) probes: Arc<EvictOldest>,
-    pub(crate) occupants: Arc<Occupants>,
+    /// Connections of users who inspect or administer a node that has no room for another client.
+    pub(crate) operators: Arc<EvictOldest>,
     clients: Arc<Mutex<Tally>>,
     clients_max: usize,
-    memory: Arc<Budget>,
+    budgets: Arc<Budgets>,
     holder: Holder,
     counted: Arc<LiveMetrics>,
     /// Every connection holds a clone of this sender until it closes.
@@ -68,15 +70,16 @@ pub(crate) enum Protocol {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Shortage {
     Files,
-    Memory,
+    /// The memory for this kind of callers.
+    Memory(Callers),
 }
 
 /// One client's slot and memory, released on drop.
 #[derive(Debug)]
-pub(crate) struct ConnectionSlot {
-    from: IpAddr,
-    pub(crate) occupant: Arc<Occupant>,
-    _memory: Reservation,
+pub(super) struct ConnectionSlot {
+    callers: Callers,
+    pub(super) occupant: Arc<Occupant>,
+    pub(super) memory: Reservation,
     of: ConnectionSlots,
 }
 
@@ -94,19 +97,19 @@ impl Protocol {
 }
 
 impl ConnectionSlots {
-    /// Creates the slots for a limit of `files` descriptors. Clients are charged to `memory`, and
+    /// Creates the slots for a limit of `files` descriptors. Clients are charged to `budgets`, and
     /// all other connections share `unadmitted_bytes`. The returned channel closes when all
     /// connections have ended.
     pub(crate) fn new(
         files: u64,
-        memory: Arc<Budget>,
+        budgets: Arc<Budgets>,
         unadmitted_bytes: usize,
         counted: &LiveMetrics,
     ) -> (Self, mpsc::Receiver<()>) {
         let files = usize::try_from(files).unwrap_or(usize::MAX);
-        // Handshakes, connections that are waiting for one, and probes each get a third.
+        // Handshakes, connections that are waiting for one, and probes with operators each get a third.
         let third = unadmitted_bytes / 3;
-        let few = (files / 16).min(third / (HTTP2_CONNECTION_BYTES + TLS_BYTES)).clamp(4, 1024);
+        let few = (files / 16).min(third / Protocol::Http2.bytes(true)).clamp(4, 1024);
         let waiting = (files / 8).min(third / WAITING_CONNECTION_BYTES);
         // This includes connections that are waiting for a slot, and unfinished peer handshakes.
         let others = OWN_FILES + files / 8 + files / 16 + 2 * few;
@@ -115,11 +118,11 @@ impl ConnectionSlots {
         let (open, closed) = mpsc::channel(1);
         let slots = Self {
             unresponsive: Arc::new(EvictOldest::new(few).with_grace(UNRESPONSIVE_GRACE, waiting)),
-            probes: Arc::new(EvictOldest::new(few)),
-            occupants: Arc::default(),
+            probes: Arc::new(EvictOldest::new(few - few / 4)),
+            operators: Arc::new(EvictOldest::new(few / 4)),
             clients: Arc::default(),
             clients_max: clients,
-            memory,
+            budgets,
             holder: Holder::Address,
             counted: Arc::new(counted.clone()),
             _open: open,
@@ -132,7 +135,7 @@ impl ConnectionSlots {
         Self {
             unresponsive: Arc::new(EvictOldest::new(ADMINISTRATORS_MAX)),
             probes: Arc::new(EvictOldest::new(ADMINISTRATORS_MAX)),
-            occupants: Arc::default(),
+            operators: Arc::new(EvictOldest::new(ADMINISTRATORS_MAX)),
             clients: Arc::default(),
             clients_max: ADMINISTRATORS_MAX,
             holder: ADMINISTRATOR,
@@ -147,8 +150,8 @@ impl ConnectionSlots {
             Shortage::Files => {
                 warn!(%from, "rejected client connection: too many connections; raise the open file limit");
             }
-            Shortage::Memory => {
-                self.memory.meter().rejected.inc();
+            Shortage::Memory(callers) => {
+                self.budgets.of(callers).connections.meter().rejected.inc();
                 warn!(%from, "rejected client connection: too many connections for the memory limit; add memory or members");
             }
         }
@@ -160,17 +163,32 @@ impl ConnectionSlots {
         warn!(%from, "closed client connection: too many connections have not sent a request yet");
     }
 
-    /// Returns an empty reservation for the memory of a connection.
-    pub(crate) fn memory(&self, from: IpAddr, traffic: &Traffic) -> Reservation {
-        self.memory.open(self.holder.clone(), from, Some(&traffic.standing_bytes)).nothing()
+    fn reserve(
+        &self,
+        occupant: &Occupant,
+        callers: Callers,
+        bytes: usize,
+    ) -> Result<Reservation, Shortage> {
+        let budget = &self.budgets.of(callers).connections;
+        let standing = Some(&occupant.traffic.standing_bytes);
+        let mut memory = budget.open(self.holder.clone(), occupant.from, standing).nothing();
+        memory.try_resize(bytes).then_some(memory).ok_or(Shortage::Memory(callers))
+    }
+
+    /// Lists a connection as a candidate for eviction. Administrators are never evicted.
+    fn list(&self, occupant: &Arc<Occupant>, callers: Callers) {
+        if self.holder != ADMINISTRATOR {
+            self.budgets.of(callers).occupants.add(occupant);
+        }
     }
 
     /// Admits a client whose connection takes `bytes` of memory.
-    pub(crate) fn client(
+    pub(super) fn client(
         &self,
         from: IpAddr,
+        callers: Callers,
         bytes: usize,
-        traffic: &Traffic,
+        traffic: &Arc<Traffic>,
     ) -> Result<ConnectionSlot, Shortage> {
         let mut taken = self.clients.lock();
         let may_use_reserve = taken.of(Some(from.into())) < RESERVE_PER_ADDRESS;
@@ -178,40 +196,50 @@ impl ConnectionSlots {
         if taken.all >= self.clients_max - reserve {
             return Err(Shortage::Files);
         }
-        let mut memory = self.memory(from, traffic);
-        if !memory.try_resize(bytes) {
-            return Err(Shortage::Memory);
-        }
+        let occupant = Occupant::new(from, traffic);
+        let memory = self.reserve(&occupant, callers, bytes)?;
         taken.add(Some(from.into()));
         self.counted.connections.inc();
-        let occupant = self.occupants.add(from, &traffic.standing_bytes);
-        Ok(ConnectionSlot { from, occupant, _memory: memory, of: self.clone() })
+        self.list(&occupant, callers);
+        Ok(ConnectionSlot { callers, occupant, memory, of: self.clone() })
+    }
+}
+
+impl ConnectionSlot {
+    /// Moves the connection to the users' budget, unless it is already there.
+    pub(super) fn promote(&mut self) -> Result<(), Shortage> {
+        if self.callers != Callers::Users {
+            self.memory = self.of.reserve(&self.occupant, Callers::Users, self.memory.amount())?;
+            self.of.budgets.of(self.callers).occupants.remove(&self.occupant);
+            self.callers = Callers::Users;
+            self.of.list(&self.occupant, self.callers);
+        }
+        Ok(())
     }
 }
 
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         self.of.counted.connections.dec();
-        self.of.occupants.remove(&self.occupant);
-        self.of.clients.lock().remove(Some(self.from.into()));
+        self.of.budgets.of(self.callers).occupants.remove(&self.occupant);
+        self.of.clients.lock().remove(Some(self.occupant.from.into()));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::transport::budget::budgets::Budgets;
 
     fn slots_for(clients_max: usize) -> ConnectionSlots {
-        let memory = Budgets::unlimited().connections;
+        let budgets = Arc::new(Budgets::unlimited());
         ConnectionSlots {
             clients_max,
-            ..ConnectionSlots::new(0, memory, 0, &LiveMetrics::default()).0
+            ..ConnectionSlots::new(0, budgets, 0, &LiveMetrics::default()).0
         }
     }
 
     fn admit(slots: &ConnectionSlots, from: impl Into<IpAddr>) -> Option<ConnectionSlot> {
-        slots.client(from.into(), 1, &Traffic::default()).ok()
+        slots.client(from.into(), Callers::Users, 1, &Arc::default()).ok()
     }
 
     /// Regression test: one machine that opened connections without logging in could lock out

@@ -14,11 +14,13 @@ const UNAUTHENTICATED_CALLS_MAX: usize = 16;
 /// The traffic counters of one connection. Only the connection's own task modifies them.
 #[derive(Debug, Default)]
 pub(crate) struct Traffic {
-    read: AtomicUsize,
     written: AtomicUsize,
     pacer: ReadPacer,
     /// The memory that the connection, its streams and its watches hold while it is idle.
     pub(crate) standing_bytes: Arc<AtomicUsize>,
+    /// The memory that the connection holds without having reserved it. See
+    /// [`shedding`](super::budget::shedding).
+    pub(crate) spare_bytes: Arc<AtomicUsize>,
     identified: AtomicBool,
     /// True while the socket buffers output instead of writing it.
     corked: AtomicBool,
@@ -30,7 +32,11 @@ impl Traffic {
     /// Returns the counters for this connection's gateway, whose memory counts as this
     /// connection's.
     pub(crate) fn of_gateway(&self) -> Self {
-        Self { standing_bytes: Arc::clone(&self.standing_bytes), ..Self::default() }
+        Self {
+            standing_bytes: Arc::clone(&self.standing_bytes),
+            spare_bytes: Arc::clone(&self.spare_bytes),
+            ..Self::default()
+        }
     }
 
     /// See [`ReadPacer::backlog`].
@@ -40,7 +46,7 @@ impl Traffic {
 
     /// Returns the number of bytes read so far.
     pub(crate) fn read(&self) -> usize {
-        self.read.load(Relaxed)
+        self.pacer.read()
     }
 
     /// Returns the number of bytes written so far.
@@ -87,8 +93,7 @@ impl Traffic {
 
     /// Records a read of `bytes` bytes, in which these frames started.
     pub(crate) fn on_read(&self, bytes: usize, seen: Seen) {
-        self.read.store(self.read().wrapping_add(bytes), Relaxed);
-        self.pacer.on_read(seen);
+        self.pacer.on_read(bytes, seen);
     }
 
     /// Records a write or flush. `bytes` is `None` if it would have blocked.

@@ -19,11 +19,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use tokio::sync::oneshot;
 
-/// A user may hold twice the free amount, which is two thirds of an idle budget. An address may
-/// hold seven eighths, so that one user leaves capacity for the others behind the same proxy.
-const USER_FACTOR: usize = 2;
-const ADDRESS_FACTOR: usize = 7;
-
 /// The size of a budget, in bytes or slots.
 #[derive(Clone, Copy, Debug)]
 pub struct Limit {
@@ -146,6 +141,16 @@ impl Capacity {
         }
     }
 
+    /// Returns the current total.
+    pub fn total(&self) -> usize {
+        self.usage.total.load(Relaxed)
+    }
+
+    /// Returns true if standing reservations hold more than they could reserve now.
+    pub fn is_overbooked(&self) -> bool {
+        self.usage.standing.load(Relaxed) > self.usage.total_for(Lifetime::Standing)
+    }
+
     /// Returns the amount that is reserved from all budgets.
     pub fn used(&self) -> usize {
         self.usage.used()
@@ -207,7 +212,7 @@ impl Budget {
             user,
             address,
             reserve,
-            standing: standing.filter(|_| self.lifetime == Lifetime::Standing).cloned(),
+            standing: standing.filter(|_| self.lifetime != Lifetime::Transient).cloned(),
             held: AtomicUsize::new(0),
             turn: tokio::sync::Mutex::new(()),
         })
@@ -247,7 +252,7 @@ impl Account {
     /// Returns the maximum amount charged for a single item. Larger items are capped at this, so
     /// that they neither wait forever nor exhaust the budget for others.
     pub fn item_max(&self) -> usize {
-        self.budget.total() / 8
+        self.budget.total().min(self.budget.capacity.usage.not_standing()) / 8
     }
 
     /// Returns an empty reservation that can be resized later.
@@ -287,11 +292,12 @@ impl Account {
         !is_idle && !self.fits(&budget.holdings(), 1)
     }
 
-    /// Returns true if this account holds more than `1 / divisor` of what its user and address have
-    /// left. Reservations fail once it holds as much as they have left.
+    /// Returns true if this account holds more than `1 / divisor` of the amount at which its
+    /// reservations start to fail.
     pub fn holds_more_than(&self, divisor: usize) -> bool {
         let held = self.held.load(Relaxed);
-        held > 0 && held > self.headroom(&self.budget.holdings()) / divisor
+        let most = || self.headroom(&self.budget.holdings()).min(self.budget.limit.connection);
+        held > 0 && held > most() / divisor
     }
 
     /// Returns true if this account holds capacity that other connections of the same user or
@@ -313,7 +319,8 @@ impl Account {
             let held = holdings.held.get(&(self.budget.id(), party)).copied().unwrap_or_default();
             factor.saturating_mul(free).saturating_sub(held) / (factor + 1)
         };
-        of(&self.user, USER_FACTOR).min(of(&self.address, ADDRESS_FACTOR))
+        let (user_factor, address_factor) = self.budget.lifetime.factors();
+        of(&self.user, user_factor).min(of(&self.address, address_factor))
     }
 
     /// Returns true if `amount` can be reserved. A connection must leave at least as much for its
@@ -330,7 +337,7 @@ impl Account {
         change(&self.held);
         change(&self.budget.used);
         change(&self.budget.capacity.usage.used);
-        if self.budget.lifetime == Lifetime::Standing {
+        if self.budget.lifetime != Lifetime::Transient {
             change(&self.budget.capacity.usage.standing);
         }
         if let Some(standing) = &self.standing {

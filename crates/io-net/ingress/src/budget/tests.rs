@@ -21,7 +21,25 @@ fn standing_budgets_leave_a_quarter_to_the_others() {
     assert_eq!(held.each_ref().map(Vec::len), [599, 0]);
     let calls = budget(&capacity, Lifetime::Transient);
     let largest = calls.account(None, [0; 4].into()).try_take(usize::MAX);
-    assert_eq!(largest.map(|it| it.amount()), Some(100));
+    assert_eq!(largest.map(|it| it.amount()), Some(25));
+}
+
+#[test]
+fn the_largest_item_fits_beside_the_most_that_idle_clients_may_keep() {
+    let capacity = Capacity::new(800);
+    let _held = exhaust(&budget(&capacity, Lifetime::Standing));
+    capacity.resize(700);
+    assert_eq!(capacity.standing_excess(), 0);
+    let calls = budget(&capacity, Lifetime::Transient);
+    assert!(calls.account(None, [0; 4].into()).try_take(usize::MAX).is_some());
+}
+
+#[test]
+fn essential_reservations_fit_when_standing_ones_do_not() {
+    let capacity = Capacity::new(800);
+    let held = [Lifetime::Standing, Lifetime::Essential, Lifetime::Transient]
+        .map(|lifetime| exhaust(&budget(&capacity, lifetime)));
+    assert_eq!(held.each_ref().map(Vec::len), [599, 150, 50]);
 }
 
 #[test]

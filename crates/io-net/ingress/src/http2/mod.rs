@@ -16,10 +16,12 @@
 pub mod authority;
 mod inflow;
 mod pacer;
+mod throttle;
 
 use authority::FRAME_BYTES_MAX;
 pub use inflow::Inflow;
 pub use pacer::{CALL_STATE_BYTES, ReadPacer, TABLE_STEP_BYTES};
+pub use throttle::{Throttle, Turn, Valve, Windows};
 
 /// Maximum number of concurrent calls on a client connection.
 const STREAMS_MAX: u32 = 16_384;
@@ -30,9 +32,11 @@ const RESETS_REMEMBERED: usize = 1024;
 /// Returns the settings for serving a client. The socket must be read through a [`ReadPacer`], and
 /// request data must be taken from the library as it arrives, for example by an [`Inflow`].
 #[must_use]
-pub fn server() -> h2::server::Builder {
+pub fn server(windows: Windows) -> h2::server::Builder {
     let mut builder = h2::server::Builder::new();
     builder
+        .initial_window_size(windows.stream)
+        .initial_connection_window_size(windows.connection)
         .max_frame_size(FRAME_BYTES_MAX)
         .max_concurrent_streams(STREAMS_MAX)
         .max_pending_accept_reset_streams(STREAMS_MAX as usize)

@@ -19,6 +19,7 @@ const FRAME_BYTES: usize = 384;
 /// Tracks the backlog of one connection. Only the connection's own task modifies it.
 #[derive(Debug, Default)]
 pub struct ReadPacer {
+    read: AtomicUsize,
     /// True if the last write would have blocked.
     blocked: AtomicBool,
     /// The estimated memory of the frames that arrived since the output was last drained.
@@ -37,8 +38,14 @@ impl ReadPacer {
         self.backlog.load(Relaxed)
     }
 
-    /// Records the frames of one read.
-    pub fn on_read(&self, seen: Seen) {
+    /// Returns the number of bytes read so far.
+    pub fn read(&self) -> usize {
+        self.read.load(Relaxed)
+    }
+
+    /// Records a read of `bytes` bytes, in which these frames started.
+    pub fn on_read(&self, bytes: usize, seen: Seen) {
+        self.read.store(self.read().wrapping_add(bytes), Relaxed);
         let bytes = seen.calls * CALL_STATE_BYTES + seen.others * FRAME_BYTES;
         self.backlog.store(self.backlog() + bytes, Relaxed);
     }
@@ -75,7 +82,7 @@ mod tests {
     #[test]
     fn a_burst_pauses_reading_until_the_connection_has_processed_it() {
         let pacer = ReadPacer::default();
-        pacer.on_read(Seen { others: 100, ..Seen::default() });
+        pacer.on_read(1000, Seen { others: 100, ..Seen::default() });
         assert!(pacer.maybe_pause(LIMIT) && pacer.maybe_resume(LIMIT));
         assert!(!pacer.maybe_pause(LIMIT));
     }
@@ -84,7 +91,7 @@ mod tests {
     fn reading_stays_paused_while_writes_are_blocked() {
         let pacer = ReadPacer::default();
         pacer.on_write(None);
-        pacer.on_read(Seen { calls: 17, ..Seen::default() });
+        pacer.on_read(1000, Seen { calls: 17, ..Seen::default() });
         assert!(pacer.maybe_pause(LIMIT) && !pacer.maybe_resume(LIMIT));
         pacer.on_write(Some(0));
         assert!(pacer.maybe_resume(LIMIT) && !pacer.maybe_pause(LIMIT));

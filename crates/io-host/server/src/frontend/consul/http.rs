@@ -40,7 +40,7 @@ const DISCARDED_BYTES_MAX: usize = 64 << 20;
 const REJECTED_BYTES_MAX: usize = 1 << 20;
 
 /// The memory charged for a blocking query, which covers its task and its watch.
-const BLOCKING_BYTES: usize = 16 << 10;
+const BLOCKING_BYTES: usize = 11 << 10;
 
 const BOOTSTRAP_PATH: &str = "/v1/acl/bootstrap";
 

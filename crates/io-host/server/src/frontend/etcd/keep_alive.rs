@@ -52,9 +52,18 @@ struct KeepAliveBody {
 }
 
 impl KeepAliveBody {
+    /// Returns true if another renewal may start. While the budget for calls is exhausted, leases
+    /// are renewed one at a time, because ending the stream would let them expire.
+    fn has_capacity(&self) -> bool {
+        match self.renewals.ids.len() {
+            0 => true,
+            running => running < RENEWALS_MAX && !self.share.calls.account.is_full(),
+        }
+    }
+
     fn begin_renewals(&mut self, context: &mut Context<'_>) {
-        while self.renewals.ids.len() < RENEWALS_MAX
-            && let Some(requests) = &self.requests
+        while self.has_capacity()
+            && let Some(requests) = &mut self.requests
             && let Poll::Ready(request) = requests.poll_message(context)
         {
             let Some(Ok(LeaseKeepAliveRequest { id })) = request.map(|it| it.and_then(decoded))
@@ -64,9 +73,10 @@ impl KeepAliveBody {
             };
             let dispatcher = Arc::clone(&self.dispatcher);
             let call = self.call.clone();
-            let charge = self.share.calls.try_charge(CALL_BYTES);
+            let mut charge = self.share.calls.nothing();
+            charge.resize(CALL_BYTES);
             self.renewals.push(id, async move {
-                let _charge = charge?;
+                let _charge = charge;
                 renew(&dispatcher, &call, id).await
             });
         }

@@ -11,7 +11,7 @@ use crate::frontend::grpc::frame::decoded;
 use crate::frontend::grpc::lists;
 use crate::frontend::grpc::trailers;
 use crate::lane::watch_pacer::PacedWaker;
-use crate::lane::watch_queue::{WatchPayload, WatchQueue, WatchUpdate};
+use crate::lane::watch_queue::{WatchPayload, WatchQueue, WatchUpdate, WatchUpdates};
 use crate::os::clock;
 use crate::transport::budget::pool::Charge;
 use crate::transport::budget::share::Share;
@@ -33,7 +33,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::sync::mpsc;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 /// The gRPC path of the call.
@@ -98,7 +97,7 @@ struct WatchBody {
     /// The memory charged for the stream's watches.
     charge: Charge,
     events: Arc<WatchQueue>,
-    updates: mpsc::UnboundedReceiver<WatchUpdate>,
+    updates: WatchUpdates,
     paced_waker: PacedWaker,
     ticks: Interval,
     /// Responses that do not fit in `outgoing` yet.
@@ -145,7 +144,7 @@ impl Stream for WatchBody {
 impl WatchBody {
     fn poll_requests(&mut self, context: &mut Context<'_>) {
         while self.responses.len() < RESPONSES_WAITING
-            && let Some(requests) = &self.requests
+            && let Some(requests) = &mut self.requests
             && let Poll::Ready(request) = requests.poll_message(context)
         {
             match request.map(|message| message.and_then(decode)) {
@@ -244,6 +243,10 @@ impl WatchBody {
                 // The channel cannot close: `self` holds a sender.
                 Poll::Ready(None) | Poll::Pending => break,
             }
+        }
+        if self.opening.is_empty() {
+            // Both are empty. Free them, because most streams never create another watch.
+            (self.opening, self.released) = Default::default();
         }
         self.dispatcher.credit(mem::take(&mut self.taken));
     }

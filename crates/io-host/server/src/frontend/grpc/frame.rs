@@ -29,17 +29,12 @@ impl MessageRules {
         }
     }
 
-    /// See [`Rules::end`].
-    pub(crate) fn end(self, bytes: &[u8]) -> Result<Option<usize>, Status> {
-        self.0.end(bytes).map_err(|why| self.status(why))
-    }
-
     /// See [`Rules::message`].
     pub(crate) fn message(self, frame: Bytes) -> Result<Bytes, Status> {
         self.0.message(frame).map_err(|why| self.status(why))
     }
 
-    fn status(self, why: FrameError) -> Status {
+    pub(super) fn status(self, why: FrameError) -> Status {
         match why {
             // Give an unauthenticated caller the same error as for a small request, because that
             // error makes clients log in.

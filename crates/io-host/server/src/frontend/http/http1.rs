@@ -2,10 +2,10 @@
 
 use super::probes::text;
 use super::{HttpClient, HttpRoutes};
+use crate::transport::admission::Admission;
 use crate::transport::budget::budgets::Budgets;
 use crate::transport::budget::share::Shares;
 use crate::transport::client_socket::ClientSocket;
-use crate::transport::http_slot::HttpSlot;
 use crate::transport::watchdog::Watchdog;
 use http::{HeaderValue, Request, StatusCode, header};
 use hyper::body::Incoming;
@@ -28,7 +28,7 @@ const BUFFER_BYTES_MAX: usize = 16 << 10;
 /// Serves the connection until the client disconnects, the connection is evicted, or the server
 /// stops.
 pub(in crate::frontend) async fn serve(
-    slot: HttpSlot,
+    admission: Arc<Admission>,
     stream: ClientSocket,
     client: HttpClient,
     budgets: Arc<Budgets>,
@@ -44,8 +44,8 @@ pub(in crate::frontend) async fn serve(
         let mut shares = shares.lock();
         let (share, response) =
             routes.route(&client, &mut shares, parts, RequestBody::of_http1(body));
-        let is_admitted = share.is_none() || slot.admit();
-        slot.on_probe();
+        let is_admitted = share.is_none_or(|share| admission.admit(share.callers));
+        admission.on_probe();
         async move {
             if !is_admitted {
                 let mut rejection = text(StatusCode::SERVICE_UNAVAILABLE, "too many connections\n");
@@ -73,7 +73,7 @@ pub(in crate::frontend) async fn serve(
             Ok(()) => {}
         },
         () = stalled => return warn!(%from, "closed client connection: the client is not reading its responses"),
-        () = slot.evicted() => return,
+        () = admission.evicted() => return,
         () = client.origin.revoked() => return warn!(%from, "closed client connection: the certificate has been revoked"),
         () = routes.dispatcher.closing() => connection.as_mut().graceful_shutdown(),
     }

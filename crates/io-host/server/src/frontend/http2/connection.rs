@@ -7,7 +7,7 @@ use super::response::{Delivery, UnaryResponse, has_many_pairs, take_in_time};
 use super::unary::{MessageReader, Method, Read, UnaryCall};
 use crate::auth::call::{Authenticated, Call};
 use crate::auth::dispatcher::{Batch, Dispatcher};
-use crate::bounds::{BLOCKED_CONNECTION_BYTES, CALL_BYTES};
+use crate::bounds::{BLOCKED_CONNECTION_BYTES, CALL_BYTES, WINDOWS};
 use crate::frontend::converters::Converters;
 use crate::frontend::etcd::kv::leases;
 use crate::frontend::etcd::lease::check_not_elsewhere;
@@ -21,13 +21,11 @@ use crate::frontend::http::{HttpClient, HttpRoutes};
 use crate::lane::item::IdMap;
 use crate::lane::responses::{LaneResponse, ResponseQueue};
 use crate::metrics::calls::{CallMeter, CountedCall};
-use crate::transport::budget::Reservation;
-use crate::transport::budget::budgets::Budgets;
+use crate::transport::admission::Admission;
+use crate::transport::budget::budgets::{Budgets, Callers};
 use crate::transport::budget::share::{Share, Shares};
 use crate::transport::client_socket::ClientSocket;
-use crate::transport::http_slot::HttpSlot;
 use crate::transport::http2::keepalives::Keepalives;
-use crate::transport::http2::throttle::Throttle;
 use crate::transport::traffic::Traffic;
 use crate::transport::watchdog::Watchdog;
 use api::etcd::error::Status;
@@ -41,7 +39,7 @@ use h2::{Reason, RecvStream};
 use http::request::Parts;
 use http::{HeaderMap, Request};
 use ingress::gateway::RequestBody;
-use ingress::http2::{CALL_STATE_BYTES, Inflow, TABLE_STEP_BYTES};
+use ingress::http2::{CALL_STATE_BYTES, Inflow, TABLE_STEP_BYTES, Throttle};
 use proto::access::RouteClass;
 use proto::cause::Cause;
 
@@ -86,12 +84,12 @@ pub(crate) struct ServiceContext {
 
 /// The requests that a connection may make.
 #[derive(Debug)]
-pub(in crate::frontend) enum Admission {
+pub(in crate::frontend) enum Access {
     /// All requests.
     Client,
-    /// Probes and administration. Any other request is rejected, unless the connection can be
-    /// admitted by then.
-    Pending(Arc<HttpSlot>),
+    /// Probes and administration. A user's other requests are rejected, unless the connection can
+    /// be moved to the users' budget by then.
+    Pending(Arc<Admission>),
     /// HTTP probes. Any other request closes the connection.
     ProbesOnly,
 }
@@ -121,10 +119,12 @@ pub(crate) struct Connection {
     traffic: Arc<Traffic>,
     shares: Shares,
     watchdog: Watchdog,
-    admission: Admission,
+    access: Access,
     throttle: Throttle,
-    /// The charge for the tables and buffers that grow with the load. Most of them never shrink.
-    tables: Reservation,
+    /// The largest size that the HTTP/2 library's tables have had, which they keep.
+    table_bytes: usize,
+    /// This connection's part of [`Traffic::spare_bytes`].
+    spare_bytes: usize,
     /// True while any call is in progress.
     calls: Arc<AtomicBool>,
     slow: FuturesUnordered<SlowFuture>,
@@ -146,21 +146,18 @@ impl Connection {
         mut http2: h2::server::Connection<ClientSocket, Bytes>,
         calls: Arc<AtomicBool>,
         traffic: Arc<Traffic>,
-        admission: Admission,
-        tables: Reservation,
+        access: Access,
     ) -> Self {
         let waiting = shared.dispatcher.metrics().counted.responses.clone();
-        if matches!(admission, Admission::Client) && !shared.dispatcher.gate.requires_users() {
-            traffic.identify();
-        }
         Self {
             keepalives: Keepalives::new(http2.ping_pong(), shared.keepalive),
             shares: Shares::new(Arc::clone(&shared.budgets), Arc::clone(&traffic)),
             traffic,
             watchdog: Watchdog::new(),
-            admission,
-            throttle: Throttle::new(),
-            tables,
+            access,
+            throttle: Throttle::new(WINDOWS),
+            table_bytes: 0,
+            spare_bytes: 0,
             shared,
             client,
             calls,
@@ -215,7 +212,7 @@ impl Connection {
             return Poll::Ready(());
         }
         self.calls.store(self.http2.has_streams(), Ordering::Relaxed);
-        self.charge_tables();
+        self.report_spare();
         if self.traffic.maybe_resume() {
             context.waker().wake_by_ref();
         }
@@ -271,20 +268,24 @@ impl Connection {
         }
     }
 
-    /// Raises the charge for the tables to their peak size. The first few entries are part of the
-    /// fixed charge for the connection.
-    fn charge_tables(&mut self) {
-        let calls = (self.waiting.len() + self.slow.len()) * CALL_STATE_BYTES;
+    /// Reports the memory that no call is charged for. The first few entries of the tables are part
+    /// of the fixed charge for the connection.
+    fn report_spare(&mut self) {
+        let in_use = (self.waiting.len() + self.slow.len()) * CALL_STATE_BYTES;
+        self.table_bytes = self.table_bytes.max(in_use).max(self.traffic.backlog());
         let unsent = if self.traffic.is_blocked() { BLOCKED_CONNECTION_BYTES } else { 0 };
-        let bytes =
-            calls.max(self.traffic.backlog()) / TABLE_STEP_BYTES * TABLE_STEP_BYTES + unsent;
-        if bytes > self.tables.amount() {
-            self.tables.resize(bytes);
+        self.set_spare((self.table_bytes - in_use) / TABLE_STEP_BYTES * TABLE_STEP_BYTES + unsent);
+    }
+
+    fn set_spare(&mut self, bytes: usize) {
+        let before = std::mem::replace(&mut self.spare_bytes, bytes);
+        if before != bytes {
+            self.traffic.spare_bytes.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
         }
     }
 
     fn poll_throttle(&mut self, context: &Context<'_>) {
-        if self.throttle.check(self.traffic.read(), |it| self.shares.need_throttling(it)) {
+        if self.throttle.check(self.traffic.read(), self.shares.call_accounts()) {
             self.shared.dispatcher.metrics().counted.connections_throttled.inc();
         }
         if self.throttle.apply(&mut self.http2) {
@@ -294,17 +295,35 @@ impl Connection {
 
     /// Returns true if the connection may make requests that only clients can. Otherwise, asks the
     /// client to reconnect, which may take it to another member.
-    fn is_admitted(&mut self) -> bool {
-        match &self.admission {
-            Admission::Client => return true,
-            Admission::Pending(slot) if slot.admit() => {
-                self.admission = Admission::Client;
+    fn is_admitted(&mut self, callers: Callers) -> bool {
+        match &self.access {
+            Access::Client => return true,
+            Access::Pending(admission) if admission.admit(callers) => {
+                if callers == Callers::Users {
+                    self.access = Access::Client;
+                }
                 return true;
             }
-            Admission::Pending(_) => self.http2.graceful_shutdown(),
-            Admission::ProbesOnly => self.close_for_client_request(),
+            Access::Pending(_) => self.http2.graceful_shutdown(),
+            Access::ProbesOnly => self.close_for_client_request(),
         }
         false
+    }
+
+    /// Returns true if a user's gRPC call of this class may be served. Only data calls need the
+    /// connection to be admitted.
+    fn may_serve_user(&mut self, class: RouteClass) -> bool {
+        match (&self.access, class) {
+            (_, RouteClass::EtcdData) => return self.is_admitted(Callers::Users),
+            (Access::Pending(admission), RouteClass::Description | RouteClass::Administration) => {
+                match admission.try_admit(Callers::Users) {
+                    Ok(()) => self.access = Access::Client,
+                    Err(_) => admission.on_operator(),
+                }
+            }
+            _ => {}
+        }
+        true
     }
 
     fn close_for_client_request(&mut self) {
@@ -323,7 +342,7 @@ impl Connection {
         if content::is_page(&parts) {
             return self.route_http(parts, body, respond);
         }
-        if matches!(self.admission, Admission::ProbesOnly) {
+        if matches!(self.access, Access::ProbesOnly) {
             return self.close_for_client_request();
         }
         let path = parts.uri.path();
@@ -354,7 +373,7 @@ impl Connection {
         if !class.is_served_at(level) {
             return self.reject_closed(call, counted, share, &parts, body, respond);
         }
-        if class == RouteClass::EtcdData && !self.is_admitted() {
+        if share.callers == Callers::Users && !self.may_serve_user(class) {
             return reject_unread(counted, respond, &Status::TOO_MANY_CONNECTIONS);
         }
         let Some(method) = method else {
@@ -449,11 +468,11 @@ impl Connection {
     /// callers, so that long polls cannot starve them.
     fn route_http(&mut self, parts: Parts, body: RecvStream, mut respond: SendResponse<Bytes>) {
         let request = HttpRequest::of(&parts);
-        let inflow = Inflow::new(body);
+        let inflow = Inflow::new(body, self.throttle.valve());
         let body = RequestBody::of_http2(inflow.clone());
         let (share, response) = self.shared.http.route(&self.client, &mut self.shares, parts, body);
         let is_known = share.is_some();
-        if is_known && !self.is_admitted() {
+        if share.as_ref().is_some_and(|share| !self.is_admitted(share.callers)) {
             let why = &Status::TOO_MANY_CONNECTIONS;
             let rejection = trailers::not_grpc(http::StatusCode::SERVICE_UNAVAILABLE, why);
             return drop(respond.send_response(rejection, true));
@@ -484,8 +503,9 @@ impl Connection {
     ) {
         self.queue();
         let relay = self.relay_for(share, respond);
+        let valve = self.throttle.valve();
         self.slow.push(Box::pin(unconstrained(async move {
-            counted.code = relay.call(call, counted.kind(), request).await;
+            counted.code = relay.call(call, counted.kind(), request, valve).await;
             drop(counted);
             Slow::Ended
         })));
@@ -501,7 +521,7 @@ impl Connection {
                     let UnaryCall { charge, share, call, .. } = &mut unary;
                     let read = reader.read_through(Some(&mut valve), charge, share, call.deadline);
                     let read = read.await;
-                    unary.turn = valve.turn.take();
+                    unary.turn = valve.take_turn();
                     Slow::Read(unary, read)
                 }));
             }
@@ -692,7 +712,10 @@ impl Connection {
     }
 
     fn rearm(&mut self, now: Instant) {
-        if !self.waiting.is_empty() {
+        if self.waiting.is_empty() {
+            // Free the tables, so that an idle connection does not keep them.
+            (self.waiting, self.arrived, self.requests) = Default::default();
+        } else {
             let deadlines = self.waiting.values().filter_map(|unary| unary.call.deadline);
             let next = deadlines.min().unwrap_or(now + SWEEP).min(now + SWEEP);
             self.sweep.as_mut().reset(next);
@@ -709,6 +732,7 @@ fn reject_unread(mut counted: CountedCall, mut respond: SendResponse<Bytes>, why
 
 impl Drop for Connection {
     fn drop(&mut self) {
+        self.set_spare(0);
         self.waiting.keys().for_each(|id| self.shared.dispatcher.forget(*id));
     }
 }

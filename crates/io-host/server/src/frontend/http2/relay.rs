@@ -8,11 +8,11 @@ use super::unary::MessageReader;
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::probe::Probe;
-use crate::bounds::{CALL_BYTES, STREAM_BYTES, TRANSFER_TIMEOUT};
+use crate::bounds::{CALL_BYTES, KEEP_ALIVE_STREAM_BYTES, STREAM_BYTES, TRANSFER_TIMEOUT};
 use crate::frontend::converters::Converters;
 use crate::frontend::etcd::kv;
 use crate::frontend::etcd::{keep_alive, watch};
-use crate::frontend::grpc::body::MessageStream;
+use crate::frontend::grpc::body::{MessageStream, charge_unread};
 use crate::frontend::grpc::deadline;
 use crate::frontend::grpc::frame::MessageRules;
 use crate::frontend::grpc::leader;
@@ -32,6 +32,7 @@ use http::{Request, Response};
 use http_body::{Body as _, Frame};
 use ingress::budget::guarded;
 use ingress::gateway::{ResponseBody, whole};
+use ingress::http2::{Inflow, Valve};
 use std::future::{pending, poll_fn};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -115,8 +116,9 @@ impl Relay {
         call: Call,
         kind: Option<&str>,
         request: Request<RecvStream>,
+        valve: Valve,
     ) -> i32 {
-        let outcome = self.read_and_serve(call, kind, request).await;
+        let outcome = self.read_and_serve(call, kind, request, valve).await;
         outcome.unwrap_or_else(|why| {
             // The client may have disconnected.
             let _ = self.respond.send_response(trailers::rejection(&why), true);
@@ -152,6 +154,7 @@ impl Relay {
         call: Call,
         kind: Option<&str>,
         request: Request<RecvStream>,
+        valve: Valve,
     ) -> Result<i32, Status> {
         let (parts, body) = request.into_parts();
         let path = parts.uri.path();
@@ -163,10 +166,22 @@ impl Relay {
         }
         let shape = shape(path, kind);
         let is_stream = kind != "unary" || WAITING.contains(&path);
-        let _charge = charge(&self.share, is_stream, head_bytes(&parts))?;
-        // Idle clients can exhaust the budget for streams, which must not stop lease renewals.
-        let is_waiting = is_stream && kind != "bidi_stream";
-        let mut input = if is_waiting { &self.share.streams } else { &self.share.calls }.nothing();
+        let (_charge, input) = match path {
+            // Leases must not expire because watches or calls have exhausted their budgets.
+            keep_alive::PATH => {
+                let leases = &self.share.leases;
+                (leases.try_charge(KEEP_ALIVE_STREAM_BYTES + head_bytes(&parts))?, leases)
+            }
+            _ => {
+                let input = match (path, is_stream) {
+                    (watch::PATH, _) => &self.share.events,
+                    (_, true) => &self.share.streams,
+                    (_, false) => &self.share.calls,
+                };
+                (charge(&self.share, is_stream, head_bytes(&parts))?, input)
+            }
+        };
+        let mut input = input.nothing();
         let call = match path {
             watch::PATH => call.in_shard(&parts.headers)?,
             kv::COMPACT_PATH => call.numbered(&parts.headers)?,
@@ -178,10 +193,10 @@ impl Relay {
         let demands = CallRequirements::of(&parts, call.keyspace, is_stream, deadline);
         let dispatcher = Arc::clone(&self.dispatcher);
         if kind == "bidi_stream" {
-            let messages = MessageStream::new(body, rules, input);
+            let inflow = Inflow::new(body, valve);
+            let requests = MessageStream::new(inflow.clone(), rules, input.pool().nothing());
             let share = Arc::clone(&self.share);
             let converters = Arc::clone(&self.converters);
-            let requests = messages.clone();
             let response = pin!(async {
                 // Watch and keep-alive are the only calls that stream their requests.
                 match demands.watches {
@@ -189,7 +204,9 @@ impl Relay {
                     false => keep_alive::serve(dispatcher, call, share, requests),
                 }
             });
-            return messages.fill_during(pin!(self.serve(response, shape, demands))).await;
+            let served = pin!(self.serve(response, shape, demands));
+            let charge = |bytes| charge_unread(&mut input, bytes).is_ok();
+            return inflow.fill_during(served, charge).await;
         }
         let reader = MessageReader::new(body, rules, 0);
         let Some(message) = reader.read(&mut input, &self.share, deadline).await else {

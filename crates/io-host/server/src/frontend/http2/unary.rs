@@ -13,7 +13,6 @@ use crate::metrics::calls::CountedCall;
 use crate::transport::budget::Reservation;
 use crate::transport::budget::pool::Charge;
 use crate::transport::budget::share::Share;
-use crate::transport::http2::throttle::{Turn, Valve};
 use crate::transport::traffic::Traffic;
 use api::etcd::error::{Code, Status};
 use api::etcd::kv::{self as etcd_api, RequestLimits};
@@ -22,6 +21,7 @@ use etcd::{Delivery, Query};
 use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
 use ingress::budget::guarded;
+use ingress::http2::{Turn, Valve};
 use model::contract::Command as _;
 use node::event::{Body, Request};
 use proto::access::RouteClass;
@@ -250,30 +250,43 @@ impl MessageReader {
         share: &Share,
         deadline: Option<Instant>,
     ) -> Read {
-        let read = poll_fn(|context| {
-            let read = self.poll(context, charge);
-            let request_bytes = self.incoming.announced_bytes(self.rules);
-            if read.is_pending()
-                && valve
-                    .as_mut()
-                    .is_none_or(|it| it.poll_open(context, self.unreleased, request_bytes))
-            {
-                self.release_window();
-            }
-            read
-        });
         let is_scarce = |it: &Share| it.calls.account.is_scarce() || it.streams.account.is_scarce();
-        let why = tokio::select! {
-            biased;
-            read = read => return read,
-            () = deadline::until(deadline) => deadline::exceeded(),
-            () = sleep(TRANSFER_TIMEOUT) => deadline::exceeded(),
-            () = share.too_slow(Traffic::read, is_scarce) => {
-                share.calls.account.count_rejection();
-                Status::TOO_MANY_REQUESTS
+        loop {
+            let read = poll_fn(|context| self.poll_through(context, valve.as_deref_mut(), charge));
+            let is_in_the_way = tokio::select! {
+                biased;
+                read = read => return read,
+                () = deadline::until(deadline) => return Some(Err(deadline::exceeded())),
+                () = sleep(TRANSFER_TIMEOUT) => false,
+                () = share.too_slow(Traffic::read, is_scarce) => true,
+            };
+            if valve.as_deref_mut().is_some_and(Valve::take_delayed) {
+                continue;
             }
-        };
-        Some(Err(why))
+            if !is_in_the_way {
+                return Some(Err(deadline::exceeded()));
+            }
+            share.calls.account.count_rejection();
+            return Some(Err(Status::TOO_MANY_REQUESTS));
+        }
+    }
+
+    fn poll_through(
+        &mut self,
+        context: &mut Context<'_>,
+        mut valve: Option<&mut Valve>,
+        charge: &mut Charge,
+    ) -> Poll<Read> {
+        let read = self.poll(context, charge);
+        let request_bytes = self.incoming.announced_bytes(self.rules);
+        if read.is_pending() && valve.as_mut().is_none_or(|it| it.poll_turn(context, request_bytes))
+        {
+            self.release_window();
+        }
+        if let Some(valve) = valve {
+            valve.withhold(self.unreleased);
+        }
+        read
     }
 }
 
@@ -282,5 +295,46 @@ impl Drop for MessageReader {
     /// is gone.
     fn drop(&mut self) {
         self.release_window();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bounds::WINDOWS;
+    use crate::transport::budget::budgets::Budgets;
+    use crate::transport::budget::share::Shares;
+    use ingress::http2::Throttle;
+    use std::pin::pin;
+    use std::task::Waker;
+    use tokio::time::timeout;
+
+    #[tokio::test(start_paused = true)]
+    async fn waiting_for_a_turn_does_not_count_as_the_client_being_slow() {
+        let mut shares = Shares::new(Budgets::unlimited().into(), Arc::default());
+        let share = shares.of_user(None, [127, 0, 0, 1].into());
+        let mut throttle = Throttle::new(WINDOWS);
+        let _held = share.calls.try_charge(40 << 20).unwrap();
+        assert!(throttle.check(40 << 20, shares.call_accounts()));
+        let mut ahead = throttle.valve();
+        assert!(ahead.poll_turn(&mut Context::from_waker(Waker::noop()), usize::MAX));
+
+        let (near, far) = tokio::io::duplex(1 << 16);
+        let (mut client, connection) = h2::client::handshake(near).await.unwrap();
+        tokio::spawn(connection);
+        let head = http::Request::post("http://trimaran/").body(()).unwrap();
+        let (_response, mut request) = client.send_request(head, false).unwrap();
+        request.send_data(Bytes::from_static(b"\0\0\x01\0\0"), false).unwrap();
+        let mut server = h2::server::handshake(far).await.unwrap();
+        let (call, _respond) = server.accept().await.unwrap().unwrap();
+        tokio::spawn(async move { server.accept().await.is_some() });
+
+        let rules = MessageRules::of(call.headers(), 1 << 20).unwrap();
+        let reader = MessageReader::new(call.into_body(), rules, 0);
+        let (mut valve, mut charge) = (throttle.valve(), share.calls.nothing());
+        let mut read = pin!(reader.read_through(Some(&mut valve), &mut charge, &share, None));
+        assert!(timeout(5 * TRANSFER_TIMEOUT, read.as_mut()).await.is_err());
+        drop(ahead);
+        assert_eq!(read.await, Some(Err(deadline::exceeded())), "now the client is slow");
     }
 }

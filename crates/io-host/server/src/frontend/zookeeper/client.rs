@@ -8,7 +8,9 @@ use crate::auth::service::zookeeper::{log_in, reconfigure};
 use crate::metrics::zookeeper::ClientMeter;
 use crate::os::clock;
 use crate::peer::question::running_participants;
+use crate::transport::admission::Admission;
 use crate::transport::budget::Reservation;
+use crate::transport::budget::budgets::Callers;
 use crate::transport::budget::pool::Charge;
 use crate::transport::budget::share::{Share, Shares};
 use crate::transport::identity::Origin;
@@ -69,6 +71,7 @@ const OVER_BUDGET: Disconnect = Disconnect("the client exceeded its memory budge
 struct Client<'a> {
     service: &'a Service,
     origin: &'a Origin,
+    admission: &'a Admission,
     call: Call,
     reads: Consistency,
     protocol: Connection,
@@ -144,6 +147,7 @@ pub(super) struct Accepted {
     /// True if the port serves linearizable reads.
     pub(super) is_linearizable: bool,
     pub(super) traffic: Arc<Traffic>,
+    pub(super) admission: Admission,
 }
 
 /// Logs why a connection was closed. That is routine if the client closed it.
@@ -211,7 +215,8 @@ fn charges_of(share: &Share) -> [Charge; 2] {
 
 impl<'a> Client<'a> {
     fn new(service: &'a Service, accepted: &'a Accepted, call: Call) -> Option<Self> {
-        let &Accepted { ref origin, from, prefix, is_linearizable, ref traffic } = accepted;
+        let &Accepted { ref origin, from, prefix, is_linearizable, ref traffic, ref admission } =
+            accepted;
         let mut peer = Peer {
             address: origin.from,
             subjects: origin.subjects(),
@@ -238,11 +243,21 @@ impl<'a> Client<'a> {
             shares,
             service,
             origin,
+            admission,
             call,
         })
     }
 
+    /// Moves the connection to the users' budget, if its caller is a user.
+    fn admit(&self) -> Result<(), Disconnect> {
+        match self.share.callers == Callers::Users && !self.admission.admit(Callers::Users) {
+            true => Err(Disconnect("too many connections")),
+            false => Ok(()),
+        }
+    }
+
     async fn run(&mut self, stream: &mut Stream) -> Result<Infallible, Disconnect> {
+        self.admit()?;
         let (mut reader, mut writer) = tokio::io::split(stream);
         let mut connect_timeout = pin!(sleep(CONNECT_TIMEOUT));
         let mut is_flushed = true;
@@ -435,6 +450,7 @@ impl<'a> Client<'a> {
             self.share = dispatcher.gate.share_of(&call, self.origin, &mut self.shares);
             self.charges = charges_of(&self.share);
             self.call = call;
+            self.admit()?;
         }
         Ok(())
     }

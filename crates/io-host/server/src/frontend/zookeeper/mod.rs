@@ -9,7 +9,8 @@ use super::converters::Converters;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::service::zookeeper::{keyspace, setup};
 use crate::os::socket::tune_client;
-use crate::transport::budget::budgets::Budgets;
+use crate::transport::admission::Admission;
+use crate::transport::budget::budgets::{Budgets, Callers};
 use crate::transport::identity::Origin;
 use crate::transport::listen::{self, Listener};
 use crate::transport::slots::{ConnectionSlots, Protocol};
@@ -112,16 +113,21 @@ async fn serve_connection(
         return response().await?.ok()?;
     }
     let traffic = Arc::<Traffic>::default();
-    // The protocol has no error for this. Like ZooKeeper at `maxClientCnxns`, close the connection.
-    let slot =
-        service.slots.client(from.ip(), Protocol::ZooKeeper.bytes(stream.is_secure()), &traffic);
-    let slot = slot.inspect_err(|shortage| service.slots.reject(from.ip(), *shortage)).ok()?;
-    let accepted =
-        Accepted { origin, from, prefix, is_linearizable: port.is_linearizable, traffic };
+    let bytes = Protocol::ZooKeeper.bytes(stream.is_secure());
+    let admission = Admission::new(service.slots.clone(), from.ip(), bytes, Arc::clone(&traffic));
+    if service.dispatcher.gate.requires_users() {
+        // If this fails, the client can still log in as a probe.
+        let _ = admission.try_admit(Callers::Unauthenticated);
+    } else if !admission.admit(Callers::Users) {
+        // The protocol has no error for this. ZooKeeper closes the connection at `maxClientCnxns` too.
+        return None;
+    }
+    let is_linearizable = port.is_linearizable;
+    let accepted = Accepted { origin, from, prefix, is_linearizable, traffic, admission };
     tokio::select! {
         biased;
         why = client::serve(stream, &accepted, service) => client::log_close(from, why),
-        () = slot.occupant.evicted() => {}
+        () = accepted.admission.evicted() => {}
     }
     Some(())
 }

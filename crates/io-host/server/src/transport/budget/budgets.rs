@@ -2,8 +2,10 @@
 //! same capacity. [`Share`](super::share::Share) describes what each budget is charged for.
 //!
 //! An *unauthenticated caller* is one that has no user although authentication is enabled. Such
-//! callers have their own small capacity, so they cannot take any resources away from users.
+//! callers and their connections have their own capacity, so they cannot take any resources away
+//! from users.
 
+use super::shedding::Occupants;
 use crate::bounds::{
     CONNECTION_RESPONSE_BYTES_MAX, LARGE_RESPONSES_MAX, RESPONSE_BYTES_MAX,
     UNAUTHENTICATED_BYTES_MAX, UNAUTHENTICATED_CONNECTION_BYTES_MAX,
@@ -13,28 +15,38 @@ use crate::client_memory::ClientMemory;
 use crate::metrics::LiveMetrics;
 use api::etcd::watch::WATCH_BYTES;
 use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, REQUEST_OVERHEAD_BYTES_MAX, WATCHES_MAX};
-use ingress::budget::Lifetime::{Standing, Transient};
+use ingress::budget::Lifetime::{Essential, Standing, Transient};
 use ingress::budget::{Budget, Capacity, Limit};
 use prometheus_client::metrics::gauge::Gauge;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+/// A kind of callers that has its own budgets.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Callers {
+    /// Authenticated callers, or anyone while authentication is disabled.
+    Users,
+    Unauthenticated,
+}
+
 /// A node's budgets, for users and for unauthenticated callers.
 #[derive(Debug)]
 pub(crate) struct Budgets {
-    /// Memory for the connections themselves. It is charged before any caller is known.
-    pub(crate) connections: Arc<Budget>,
-    pub(super) users: BudgetSet,
-    pub(super) unauthenticated: BudgetSet,
+    users: BudgetSet,
+    unauthenticated: BudgetSet,
     /// Every budget, with the gauge for its size.
     sizes: Vec<(Arc<Budget>, Gauge<u64, AtomicU64>)>,
 }
 
 /// The budgets for one kind of caller.
 #[derive(Debug)]
-pub(super) struct BudgetSet {
+pub(crate) struct BudgetSet {
+    /// Memory for the connections themselves, and the connections that hold it.
+    pub(crate) connections: Arc<Budget>,
+    pub(crate) occupants: Occupants,
     pub(super) calls: Arc<Budget>,
     pub(super) streams: Arc<Budget>,
+    pub(super) leases: Arc<Budget>,
     pub(super) watches: Arc<Budget>,
     pub(super) events: Arc<Budget>,
     pub(super) output: Arc<Budget>,
@@ -54,8 +66,8 @@ impl Budgets {
             sizes.push((Arc::clone(&budget), size));
             budget
         };
-        let connections = metered("connections", "users", &memory.users, Standing, Limit::NONE);
         let mut set = |callers, bytes: &Arc<Capacity>, message_bytes_max, cap: Limit| {
+            let connections = metered("connections", callers, bytes, Standing, Limit::NONE);
             let slots = Capacity::new(LARGE_RESPONSES_MAX);
             let large = metered("large", callers, &slots, Transient, Limit::NONE);
             let mut budget = |name, lifetime, total: usize, connection: usize| {
@@ -66,11 +78,15 @@ impl Budgets {
                 metered(name, callers, bytes, lifetime, limit)
             };
             let any = usize::MAX;
+            let watches = WATCHES_MAX * WATCH_BYTES;
             BudgetSet {
+                connections,
+                occupants: Occupants::default(),
                 // These two limits share out the lane's own limits on requests and watches.
                 calls: budget("calls", Transient, REQUEST_BYTES_IN_FLIGHT_MAX, any),
-                watches: budget("watches", Standing, WATCHES_MAX * WATCH_BYTES, any),
+                watches: budget("watches", Standing, watches, watches / 3),
                 streams: budget("streams", Standing, any, any),
+                leases: budget("leases", Essential, any, any),
                 events: budget("events", Transient, RESPONSE_BYTES_MAX, any),
                 output: budget("output", Transient, RESPONSE_BYTES_MAX, any),
                 responses: budget(
@@ -96,9 +112,16 @@ impl Budgets {
             UNAUTHENTICATED_MESSAGE_BYTES_MAX,
             small,
         );
-        let budgets = Self { connections, users, unauthenticated, sizes };
+        let budgets = Self { users, unauthenticated, sizes };
         budgets.publish_sizes();
         budgets
+    }
+
+    pub(crate) const fn of(&self, callers: Callers) -> &BudgetSet {
+        match callers {
+            Callers::Users => &self.users,
+            Callers::Unauthenticated => &self.unauthenticated,
+        }
     }
 
     /// Updates the metrics for the sizes of the budgets, which change with the amount of data.

@@ -1,7 +1,7 @@
 //! Gives each caller on a connection a share of the node's budgets.
 
 use super::Account;
-use super::budgets::{BudgetSet, Budgets};
+use super::budgets::{Budgets, Callers};
 use super::pool::Pool;
 use crate::bounds::{ADMINISTRATOR_BYTES, CALL_BYTES, STREAM_BYTES};
 use crate::transport::traffic::Traffic;
@@ -19,35 +19,37 @@ use tokio::time::sleep;
 pub(crate) const THROUGHPUT_PERIOD: Duration = Duration::from_secs(2);
 pub(crate) const THROUGHPUT_BYTES_MIN: usize = 256 << 10;
 
-/// The *allowances*, which a connection pays for when it is admitted, and can then use however
-/// scarce memory is. They cover one small call and a few small messages. On HTTP/2, they also cover
+/// The *allowances*, which an admitted connection can use however scarce memory is, and without
+/// taking a lock. They cover one small call and a few small messages. On HTTP/2, they also cover
 /// one stream with its headers and a watch.
 const CALLS_ALLOWANCE: usize = 2 * CALL_BYTES - 1;
 const OUTPUT_ALLOWANCE: usize = 2 << 10;
-const STREAMS_ALLOWANCE: usize = STREAM_BYTES + (2 << 10);
+const EVENTS_ALLOWANCE: usize = 4 << 10;
+const STREAMS_ALLOWANCE: usize = STREAM_BYTES + (1 << 10);
 const WATCHES_ALLOWANCE: usize = 1 << 10;
-pub(crate) const ALLOWANCE_BYTES: usize = CALLS_ALLOWANCE + OUTPUT_ALLOWANCE;
+
+/// What a connection pays for its allowances. It pays in full for the stream and the watch, which it
+/// can keep. The others are only used for a moment, and hardly ever at the same time.
+pub(crate) const ALLOWANCE_BYTES: usize = CALL_BYTES;
 pub(crate) const HTTP2_ALLOWANCE_BYTES: usize =
     ALLOWANCE_BYTES + STREAMS_ALLOWANCE + WATCHES_ALLOWANCE;
 
 /// The holder of all accounts that are opened through the admin socket.
 pub(crate) const ADMINISTRATOR: Holder = Holder::Administrator { reserve: ADMINISTRATOR_BYTES };
 
-/// A connection is throttled once its calls hold more than this fraction of what their user has
-/// left. That leaves room for the data that is already on its way. Throttling ends at half as much.
-const THROTTLE_DIVISOR: usize = 6;
-
 /// The resources that one caller may use on one connection.
 #[derive(Debug)]
 pub(crate) struct Share {
-    /// Memory for short calls, from their headers until a small response has been written,
-    /// and for the unread messages of streams.
+    pub(crate) callers: Callers,
+    /// Memory for short calls, from their headers until a small response has been written.
     pub(crate) calls: Arc<Pool>,
     /// Memory for long-lived calls.
     pub(crate) streams: Arc<Pool>,
+    /// Memory for keep-alive streams and their unread renewals.
+    pub(crate) leases: Arc<Pool>,
     /// Memory for open watches and blocking queries.
     pub(crate) watches: Arc<Pool>,
-    /// Memory for the undelivered events of watches.
+    /// Memory for the undelivered events and the unread requests of watch streams.
     pub(crate) events: Arc<Pool>,
     /// Memory for unsent messages of all calls except the hot KV calls.
     pub(crate) output: Arc<Pool>,
@@ -82,15 +84,17 @@ enum Caller {
     Known(Holder, IpAddr),
 }
 
-impl BudgetSet {
+impl Budgets {
     /// Opens a share. The connection has only paid for the allowances of one.
     fn share(
         &self,
+        callers: Callers,
         holder: &Holder,
         from: IpAddr,
         traffic: &Arc<Traffic>,
         has_allowances: bool,
     ) -> Arc<Share> {
+        let set = self.of(callers);
         let account =
             |budget: &Arc<Budget>| budget.open(holder.clone(), from, Some(&traffic.standing_bytes));
         let pool = |budget, allowance| {
@@ -102,15 +106,17 @@ impl BudgetSet {
             other => other.clone(),
         };
         Arc::new(Share {
-            calls: pool(&self.calls, CALLS_ALLOWANCE),
-            streams: pool(&self.streams, STREAMS_ALLOWANCE),
-            watches: pool(&self.watches, WATCHES_ALLOWANCE),
-            events: pool(&self.events, 0),
-            output: pool(&self.output, OUTPUT_ALLOWANCE),
-            responses: account(&self.responses),
-            large: self.large.open(slot_holder, from, None),
-            gateway: pool(&self.gateway, 0),
-            message_bytes_max: self.message_bytes_max,
+            callers,
+            calls: pool(&set.calls, CALLS_ALLOWANCE),
+            streams: pool(&set.streams, STREAMS_ALLOWANCE),
+            leases: pool(&set.leases, 0),
+            watches: pool(&set.watches, WATCHES_ALLOWANCE),
+            events: pool(&set.events, EVENTS_ALLOWANCE),
+            output: pool(&set.output, OUTPUT_ALLOWANCE),
+            responses: account(&set.responses),
+            large: set.large.open(slot_holder, from, None),
+            gateway: pool(&set.gateway, 0),
+            message_bytes_max: set.message_bytes_max,
             traffic: Arc::clone(traffic),
         })
     }
@@ -153,21 +159,17 @@ impl Shares {
             return Arc::clone(share);
         }
         self.all.retain(|_, share| share.is_in_use());
-        let (budgets, holder, from) = match &caller {
-            Caller::Unauthenticated(from) => {
-                (&self.budgets.unauthenticated, &Holder::Anonymous, from)
-            }
-            Caller::Known(holder, from) => (&self.budgets.users, holder, from),
+        let (callers, holder, from) = match &caller {
+            Caller::Unauthenticated(from) => (Callers::Unauthenticated, &Holder::Anonymous, from),
+            Caller::Known(holder, from) => (Callers::Users, holder, from),
         };
-        let share = budgets.share(holder, *from, &self.traffic, self.all.is_empty());
+        let share = self.budgets.share(callers, holder, *from, &self.traffic, self.all.is_empty());
         Arc::clone(self.all.entry(caller).or_insert(share))
     }
 
-    /// Returns true if the calls of any caller hold so much memory that the connection should be
-    /// throttled.
-    pub(crate) fn need_throttling(&self, is_throttled: bool) -> bool {
-        let divisor = if is_throttled { 2 * THROTTLE_DIVISOR } else { THROTTLE_DIVISOR };
-        self.all.values().any(|share| share.calls.account.holds_more_than(divisor))
+    /// Returns the accounts that the connection's calls are charged to.
+    pub(crate) fn call_accounts(&self) -> impl Iterator<Item = &Account> {
+        self.all.values().map(|share| &*share.calls.account)
     }
 
     /// Returns true if the connection holds response memory that other clients may be waiting for.
@@ -212,5 +214,19 @@ impl Share {
                 return;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The lane charges these for every watch stream, so they must not take the capacity's lock.
+    #[test]
+    fn a_small_batch_of_events_needs_no_reservation() {
+        let budgets = Arc::new(Budgets::unlimited());
+        let mut shares = Shares::new(Arc::clone(&budgets), Arc::default());
+        let _batch = shares.of_user(None, [127, 0, 0, 1].into()).events.try_charge(2000).unwrap();
+        assert_eq!(budgets.of(Callers::Users).events.meter().used.get(), 0);
     }
 }

@@ -3,68 +3,115 @@
 //! Calls and responses give their memory back within seconds, but connections and watches never do.
 //! The address that holds the most loses its largest connection first. Its clients then reconnect,
 //! to this member if there is room or to another one.
+//!
+//! A connection can also hold *spare* memory that it has never reserved: the HTTP/2 library's tables
+//! keep the size of the largest burst of calls, and only closing the connection frees them. Spare
+//! memory is taken off the share. If there is much of it, the connections that hold it are closed
+//! before any other.
 
-use super::budgets::Budgets;
+use super::budgets::{Budgets, Callers};
 use crate::metrics::Metrics;
+use crate::transport::traffic::Traffic;
+use ingress::budget::Capacity;
 use ingress::network::Network;
 use parking_lot::Mutex;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 use tracing::warn;
 
-/// Connections are closed once the excess has lasted from one check to the next.
+/// Connections are closed once the shortage has lasted from one check to the next.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The admitted client connections.
+/// Spare memory is tolerated up to this fraction of a capacity, however full that is. This is too
+/// little to get a client evicted from a node that has only just stopped admitting them.
+const SPARE_DIVISOR: usize = 16;
+
+/// The admitted connections of one kind of callers.
 #[derive(Debug, Default)]
-pub(crate) struct Occupants {
-    all: Mutex<BTreeMap<u64, Arc<Occupant>>>,
-    next_number: AtomicU64,
-}
+pub(crate) struct Occupants(Mutex<BTreeMap<u64, Arc<Occupant>>>);
 
 /// One admitted connection.
 #[derive(Debug)]
 pub(crate) struct Occupant {
     /// Increases with every connection.
     number: u64,
-    from: IpAddr,
-    standing_bytes: Arc<AtomicUsize>,
+    pub(crate) from: IpAddr,
+    pub(crate) traffic: Arc<Traffic>,
     eviction: Notify,
 }
 
 impl Occupant {
+    pub(crate) fn new(from: IpAddr, traffic: &Arc<Traffic>) -> Arc<Self> {
+        static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
+        let number = NEXT_NUMBER.fetch_add(1, Relaxed);
+        Arc::new(Self { number, from, traffic: Arc::clone(traffic), eviction: Notify::new() })
+    }
+
     /// Completes when the connection must be closed. The cause has already been logged.
     pub(crate) async fn evicted(&self) {
         self.eviction.notified().await;
     }
+
+    fn standing_bytes(&self) -> usize {
+        self.traffic.standing_bytes.load(Relaxed)
+    }
+
+    fn spare_bytes(&self) -> usize {
+        self.traffic.spare_bytes.load(Relaxed)
+    }
 }
 
 impl Occupants {
-    pub(crate) fn add(&self, from: IpAddr, standing_bytes: &Arc<AtomicUsize>) -> Arc<Occupant> {
-        let number = self.next_number.fetch_add(1, Relaxed);
-        let standing_bytes = Arc::clone(standing_bytes);
-        let occupant = Arc::new(Occupant { number, from, standing_bytes, eviction: Notify::new() });
-        self.all.lock().insert(number, Arc::clone(&occupant));
-        occupant
+    pub(crate) fn add(&self, occupant: &Arc<Occupant>) {
+        self.0.lock().insert(occupant.number, Arc::clone(occupant));
     }
 
     pub(crate) fn remove(&self, occupant: &Occupant) {
-        self.all.lock().remove(&occupant.number);
+        self.0.lock().remove(&occupant.number);
     }
 
-    /// Removes connections that hold `excess` bytes in total, and returns them. Among connections
-    /// of the same size, the newest goes first.
-    fn take_victims(&self, mut excess: usize) -> Vec<Arc<Occupant>> {
-        let mut all = self.all.lock();
+    fn spare_bytes(&self) -> usize {
+        self.0.lock().values().map(|it| it.spare_bytes()).sum()
+    }
+
+    /// Returns the connections that must be closed for the rest to fit in `capacity`.
+    fn victims(&self, capacity: &Capacity, spare: usize) -> Vec<Arc<Occupant>> {
+        let tolerated = capacity.total() / SPARE_DIVISOR;
+        if spare >= capacity.total() || spare > tolerated && capacity.is_overbooked() {
+            return self.holders_of_spare(spare - tolerated);
+        }
+        match capacity.standing_excess() {
+            0 => Vec::new(),
+            excess => self.holders_of_standing(excess),
+        }
+    }
+
+    /// Returns the fewest connections that hold `excess` bytes of spare memory in total.
+    fn holders_of_spare(&self, mut excess: usize) -> Vec<Arc<Occupant>> {
+        let all = self.0.lock();
+        let mut holders = Vec::from_iter(all.values().map(|it| (it.spare_bytes(), it)));
+        holders.sort_by_key(|(bytes, _)| Reverse(*bytes));
+        let needed = holders.into_iter().take_while(|(bytes, _)| {
+            let is_needed = excess > 0 && *bytes > 0;
+            excess = excess.saturating_sub(*bytes);
+            is_needed
+        });
+        needed.map(|(_, it)| Arc::clone(it)).collect()
+    }
+
+    /// Returns connections that have reserved `excess` bytes in total. Among connections of the same
+    /// size, the newest goes first.
+    fn holders_of_standing(&self, mut excess: usize) -> Vec<Arc<Occupant>> {
+        let all = self.0.lock();
         let mut by_address = HashMap::<Network, BinaryHeap<_>>::new();
         for it in all.values() {
-            let connection = (it.standing_bytes.load(Relaxed), it.number);
-            by_address.entry(it.from.into()).or_default().push(connection);
+            by_address.entry(it.from.into()).or_default().push((it.standing_bytes(), it.number));
         }
         let mut groups = Vec::from_iter(by_address.into_values());
         let held = groups.iter().map(|group| group.iter().map(|it| it.0).sum::<usize>());
@@ -77,7 +124,7 @@ impl Occupants {
             {
                 excess = excess.saturating_sub(bytes);
                 largest.push((held - bytes, group));
-                victims.extend(all.remove(&number));
+                victims.extend(all.get(&number).cloned());
             }
         }
         victims
@@ -85,22 +132,35 @@ impl Occupants {
 }
 
 /// Keeps the memory of idle clients within the clients' share. Never returns.
-pub(crate) async fn run(occupants: Arc<Occupants>, budgets: Arc<Budgets>, metrics: Arc<Metrics>) {
-    let mut last_excess = 0;
+pub(crate) async fn run(budgets: Arc<Budgets>, metrics: Arc<Metrics>) {
+    const KINDS: [Callers; 2] = [Callers::Users, Callers::Unauthenticated];
+    let mut was_short = [false; 2];
     loop {
         sleep(CHECK_INTERVAL).await;
+        let spare = KINDS.map(|callers| budgets.of(callers).occupants.spare_bytes());
+        metrics.clients.on_spare(spare[0], spare[1]);
         budgets.publish_sizes();
-        let excess = metrics.clients.users.standing_excess();
-        if excess == 0 || last_excess == 0 {
-            last_excess = excess;
-            continue;
-        }
-        last_excess = 0;
-        for victim in occupants.take_victims(excess) {
-            metrics.counted.connections_evicted.inc();
-            let bytes = victim.standing_bytes.load(Relaxed);
-            warn!(from = %victim.from, bytes, "closed client connection: its memory is needed for data and calls; add memory or members");
-            victim.eviction.notify_one();
+        for ((callers, spare), was_short) in KINDS.into_iter().zip(spare).zip(&mut was_short) {
+            let set = budgets.of(callers);
+            let victims = set.occupants.victims(set.connections.capacity(), spare);
+            if !std::mem::take(was_short) {
+                *was_short = !victims.is_empty();
+                continue;
+            }
+            for victim in victims {
+                metrics.counted.connections_evicted.inc();
+                let (from, bytes) = (victim.from, victim.standing_bytes() + victim.spare_bytes());
+                match callers {
+                    Callers::Users => {
+                        warn!(%from, bytes, "closed client connection: its memory is needed for data and calls; add memory or members");
+                    }
+                    Callers::Unauthenticated => {
+                        warn!(%from, bytes, "closed client connection: the client has not authenticated, and its memory is needed");
+                    }
+                }
+                set.occupants.remove(&victim);
+                victim.eviction.notify_one();
+            }
         }
     }
 }
@@ -109,17 +169,39 @@ pub(crate) async fn run(occupants: Arc<Occupants>, budgets: Arc<Budgets>, metric
 mod tests {
     use super::*;
 
+    /// Adds a connection for each address and size. Returns the positions of those that `choose`
+    /// picks.
+    fn chosen(
+        connections: &[(u8, usize)],
+        choose: impl Fn(&Occupants) -> Vec<Arc<Occupant>>,
+    ) -> Vec<usize> {
+        let occupants = Occupants::default();
+        let numbers = Vec::from_iter(connections.iter().map(|&(address, bytes)| {
+            let traffic = Arc::<Traffic>::default();
+            traffic.standing_bytes.store(bytes, Relaxed);
+            traffic.spare_bytes.store(bytes - 10, Relaxed);
+            let occupant = Occupant::new([10, 0, 0, address].into(), &traffic);
+            occupants.add(&occupant);
+            occupant.number
+        }));
+        choose(&occupants).iter().map(|it| numbers.binary_search(&it.number).unwrap()).collect()
+    }
+
+    const CONNECTIONS: [(u8, usize); 5] = [(1, 10), (1, 30), (1, 10), (1, 10), (2, 25)];
+
     #[test]
     fn the_address_that_holds_the_most_loses_its_largest_connections() {
         for (excess, expected) in
             [(0, &[][..]), (30, &[1]), (31, &[1, 3]), (41, &[1, 3, 4]), (999, &[1, 3, 4, 2, 0])]
         {
-            let occupants = Occupants::default();
-            for (address, bytes) in [(1, 10), (1, 30), (1, 10), (1, 10), (2, 25)] {
-                occupants.add([10, 0, 0, address].into(), &Arc::new(bytes.into()));
-            }
-            let victims = Vec::from_iter(occupants.take_victims(excess).iter().map(|it| it.number));
-            assert_eq!(victims, expected, "{excess}");
+            assert_eq!(chosen(&CONNECTIONS, |it| it.holders_of_standing(excess)), expected);
+        }
+    }
+
+    #[test]
+    fn spare_memory_only_costs_the_connections_that_hold_it() {
+        for (excess, expected) in [(0, &[][..]), (20, &[1]), (21, &[1, 4]), (999, &[1, 4])] {
+            assert_eq!(chosen(&CONNECTIONS, |it| it.holders_of_spare(excess)), expected);
         }
     }
 }

@@ -5,4 +5,3 @@ pub(crate) mod keepalives;
 pub(crate) mod pings;
 pub(crate) mod repoll;
 pub(crate) mod send;
-pub(crate) mod throttle;

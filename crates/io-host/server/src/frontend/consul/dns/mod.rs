@@ -5,9 +5,9 @@ mod source;
 
 use crate::auth::dispatcher::Dispatcher;
 use crate::os::socket::tune_client;
+use crate::transport::admission::Admission;
 use crate::transport::listen::{self, DnsSockets, Listener};
 use crate::transport::slots::{ConnectionSlots, Protocol};
-use crate::transport::traffic::Traffic;
 use agent_runtime::Runtime;
 use agent_runtime::dns::{Freshness, Resolver, tcp, udp};
 use config::ConsulConfig;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::UdpSocket;
 use tokio::task::JoinSet;
-use tracing::error;
+use tracing::{error, warn};
 
 /// Spawns a UDP task and a TCP task for each listen address.
 pub(super) fn serve(
@@ -60,20 +60,23 @@ fn accept(
     let open = Arc::new(EvictOldest::new(tcp::CONNECTIONS_MAX));
     listen::accept(listener, move |mut socket, from| async move {
         let from = from.ip();
+        let callers = dispatcher.gate.new_callers();
         let connection = async move {
             tune_client(&socket).ok()?;
             let query =
                 slots.unresponsive.run(from, tcp::receive(&mut socket, &resolver)).await??;
-            let slot = slots.client(from, Protocol::Dns.bytes(false), &Traffic::default());
-            let slot = slot.inspect_err(|shortage| slots.reject(from, *shortage)).ok()?;
+            let admission = Admission::new(slots, from, Protocol::Dns.bytes(false), Arc::default());
+            admission.admit(callers).then_some(())?;
             tokio::select! {
                 served = tcp::serve(socket, query, from, &resolver) => served,
-                () = slot.occupant.evicted() => None,
+                () = admission.evicted() => None,
             }
         };
 
         tokio::select! {
-            _ = open.run(from, connection) => {}
+            served = open.run(from, connection) => if served.is_none() {
+                warn!(%from, "closed DNS connection: too many connections are open");
+            },
             () = dispatcher.closing() => {}
         }
     })

@@ -6,7 +6,7 @@ pub(crate) mod lock;
 
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::lane::watch_queue::{WatchPayload, WatchQueue, WatchUpdate};
+use crate::lane::watch_queue::{WatchPayload, WatchQueue, WatchUpdate, WatchUpdates};
 use api::etcd::error::Status;
 use api::etcd::header::Header;
 use api::etcd::kv as etcd_api;
@@ -20,7 +20,7 @@ use model::UnknownOutcome;
 use node::event::{Events, Filter, RequestError, Response, ServiceResponse, WatchEvent};
 use prost::Message;
 use std::sync::Arc;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 
 /// Maximum number of event batches in flight to a recipe.
 const CREDIT: u32 = 1;
@@ -38,7 +38,7 @@ pub(super) struct RecipeRunner {
     /// The watch whose last batch was consumed, and which is owed new credit.
     taken: Option<WatchKey>,
     events: Arc<WatchQueue>,
-    updates: mpsc::UnboundedReceiver<WatchUpdate>,
+    updates: WatchUpdates,
 }
 
 impl RecipeRunner {

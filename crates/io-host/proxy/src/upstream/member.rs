@@ -208,10 +208,15 @@ impl Member {
             version_page: self.uri(PathAndQuery::from_static("/version")),
         });
         let weak = Arc::downgrade(&connection);
+        let url = self.url().to_owned();
         task::spawn(async move {
             tokio::select! {
-                _ = driver => {}
-                () = until_unresponsive(pings, &weak) => {}
+                closed = driver => if let Some(why) = closed.err().filter(h2::Error::is_library) {
+                    warn!(url, %why, "closed a connection to a member");
+                },
+                () = until_unresponsive(pings, &weak) => {
+                    warn!(url, "closed a connection to a member: it did not respond to a ping");
+                }
             }
             if let Some(connection) = weak.upgrade() {
                 connection.is_closed.store(true, Relaxed);

@@ -324,10 +324,13 @@ fn partial_requests_and_unread_responses_use_bounded_proxy_memory() {
         let head = |method: &str| request(&format!("/etcdserverpb.KV/{method}")).body(()).unwrap();
         let half = frame(&put("half", &value)).slice(..200 << 10);
         let mut held = Vec::new();
-        for (method, body) in [("Put", half.clone()), ("Range", frame(&range("large")))] {
+        // The puts are throttled, so it takes many more of them to exhaust the connection's share.
+        for (method, body, count) in
+            [("Put", half.clone(), 1000), ("Range", frame(&range("large")), 80)]
+        {
             let rejected = front.metric("buffer_bytes_refused_total").await[0];
             let mut hog = connect_to(front.0).await;
-            for _ in 0..80 {
+            for _ in 0..count {
                 let (response, mut stream) = hog.send_request(head(method), false).unwrap();
                 stream.send_data(body.clone(), method == "Range").unwrap();
                 held.push((response, stream));

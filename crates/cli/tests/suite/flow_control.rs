@@ -120,7 +120,7 @@ fn streams_that_are_stuck_do_not_hold_up_lease_renewals() {
     }
 }
 
-/// The puts are twice as large as the memory that their connection may use.
+/// The puts arrive interleaved, and add up to three times what their connection may hold.
 #[test]
 #[ignore = "long"]
 fn a_proxy_slows_down_a_writer_of_large_puts_and_still_renews_its_leases() {
@@ -129,7 +129,7 @@ fn a_proxy_slows_down_a_writer_of_large_puts_and_still_renews_its_leases() {
         proxy(&[format!("--endpoints={}", member.address), "--memory-limit=512MiB".into()]);
     Runtime::new().unwrap().block_on(async {
         let mut client = http2(None, &url).await;
-        let puts = (0..1000).map(|_| respond(call(&mut client, PUT, &[], &put("k", 100_000))));
+        let puts = (0..150).map(|_| respond(call(&mut client, PUT, &[], &put("k", 1_000_000))));
         let (outcomes, ()) = tokio::join!(join_all(puts), renew(&mut client, 1000));
         assert_eq!(outcomes.iter().filter(|it| it.0 != "0").count(), 0);
     });

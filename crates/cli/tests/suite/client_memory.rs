@@ -13,7 +13,7 @@ use client::wire::{
     AuthenticateRequest, AuthenticateResponse, PutRequest, StatusRequest, WatchCreateRequest,
     WatchRequest,
 };
-use futures_util::future::join_all;
+use futures_util::future::{join_all, select_all};
 use futures_util::{StreamExt, stream};
 use h2::RecvStream;
 use h2::client::SendRequest;
@@ -350,7 +350,7 @@ fn streams_keep_working_while_the_budget_for_calls_is_exhausted() {
         let mut responses = response.await.unwrap().into_body();
         // Each of these puts is charged while the member waits for its request.
         let (puts, _open): (Vec<_>, Vec<_>) = (0..4000).map(|_| begin(&mut client, PUT)).unzip();
-        let (rejected, _, _waiting) = futures_util::future::select_all(puts).await;
+        let (rejected, _, _waiting) = select_all(puts).await;
         assert_eq!(rejected.unwrap().headers()["grpc-status"], "8");
         requests.send_data(encode(&create(&"k".repeat(8000))), false).unwrap();
         responses.data().await.expect("the watch is created").unwrap();

@@ -6,7 +6,7 @@ use crate::harness::proxy::proxy;
 use crate::readers::{call, respond};
 use bytes::Bytes;
 use client::wire::{LeaseGrantRequest, LeaseKeepAliveRequest, RangeRequest};
-use futures_util::future::join_all;
+use futures_util::future::{join_all, select_all};
 use h2::SendStream;
 use h2::client::{ResponseFuture, SendRequest};
 use http::Request;
@@ -118,6 +118,21 @@ fn streams_that_are_stuck_do_not_hold_up_lease_renewals() {
             renew(&mut client, 10).await;
         });
     }
+}
+
+#[test]
+fn a_proxy_renews_the_leases_of_a_connection_that_has_exhausted_its_share() {
+    let member = Member::start("flow-proxy-full", 512, false);
+    let (_proxy, url) =
+        proxy(&[format!("--endpoints={}", member.address), "--memory-limit=64MiB".into()]);
+    Runtime::new().unwrap().block_on(async {
+        let mut client = http2(None, &url).await;
+        // Each of these puts is charged while the proxy waits for its request.
+        let (puts, _open): (Vec<_>, Vec<_>) = (0..1000).map(|_| begin(&mut client, PUT)).unzip();
+        let (rejected, _, _waiting) = select_all(puts).await;
+        assert_eq!(rejected.unwrap().headers()["grpc-status"], "8");
+        renew(&mut client, 1000).await;
+    });
 }
 
 /// The puts arrive interleaved, and add up to three times what their connection may hold.

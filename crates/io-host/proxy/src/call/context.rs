@@ -48,6 +48,8 @@ pub(crate) struct Shared {
 pub(crate) struct Client {
     pub(crate) shared: Arc<Shared>,
     pub(crate) account: Arc<Account>,
+    /// The account for keep-alive streams, which must outlast a burst of other calls.
+    pub(super) leases: Arc<Account>,
     /// The session for reads to which the proxy applies the `session` level.
     pub(super) session: SessionState,
     /// Whether the client has taken a lock, or has changed keys with a call that returns no session
@@ -101,6 +103,7 @@ impl Client {
         Self {
             shared: Arc::clone(shared),
             account: budget::account(&shared.memory, address, ALLOWANCE_BYTES),
+            leases: budget::account(&shared.memory, address, ALLOWANCE_BYTES),
             session: SessionState::default(),
             has_left_session: AtomicBool::new(false),
             order: Arc::default(),

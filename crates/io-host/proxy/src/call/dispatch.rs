@@ -3,6 +3,7 @@
 use super::context::Client;
 use super::{kv, streams};
 use crate::bounds::{CALL_BYTES, HEADER_BYTES, REQUEST_BYTES_MAX};
+use crate::budget::Account;
 use crate::grpc::message::{Body, Messages};
 use crate::grpc::output::Output;
 use crate::grpc::peek::{self, Access};
@@ -72,15 +73,19 @@ pub(crate) async fn serve(client: Arc<Client>, request: Request<Inflow>, mut out
     let metrics = &client.shared.cluster.metrics;
     metrics.calls.inc();
     let inflow = request.body().clone();
-    let mut unread = client.account.nothing();
+    let is_keep_alive = request.uri().path().ends_with("/LeaseKeepAlive");
+    let account = if is_keep_alive { &client.leases } else { &client.account };
+    let mut unread = account.nothing();
     let charge = |bytes| unread.try_resize(bytes).is_ok();
-    let result = inflow.fill_during(pin!(forward(&client, request, &mut output)), charge).await;
+    let result =
+        inflow.fill_during(pin!(forward(&client, account, request, &mut output)), charge).await;
     metrics.errors.inc_by(result.is_err().into());
     output.end(result);
 }
 
 async fn forward(
     client: &Client,
+    account: &Arc<Account>,
     request: Request<Inflow>,
     output: &mut Output,
 ) -> Result<(), Status> {
@@ -90,7 +95,7 @@ async fn forward(
         .iter()
         .map(|(name, value)| HEADER_BYTES + name.as_str().len() + value.len())
         .sum();
-    let _charge = client.account.try_charge(CALL_BYTES + header_bytes)?;
+    let _charge = account.try_charge(CALL_BYTES + header_bytes)?;
     if !is_grpc(&parts.headers) {
         return Err(Status::invalid_argument("invalid gRPC request content-type"));
     }
@@ -119,7 +124,7 @@ async fn forward(
         Method::Watch | Method::Observe(Some(_)) | Method::Unary(Repeat::IfUnsent)
     );
     let wants_leader = waits && head.headers.insert(HAS_LEADER, TRUE).is_some_and(|it| it == TRUE);
-    let requests = Messages::new(Body::Requests(body), REQUEST_BYTES_MAX, &client.account);
+    let requests = Messages::new(Body::Requests(body), REQUEST_BYTES_MAX, account);
     let cluster = &client.shared.cluster;
     // The futures of rare methods are boxed to keep the task of a key-value call small.
     let reply = match method {
@@ -139,6 +144,7 @@ async fn forward(
             return while_waiting(cluster, &head, call).await;
         }
         Method::KeepAlive => {
+            head.account = Arc::clone(account);
             let call = streams::keep_alive(cluster, &head, requests, output);
             return while_waiting(cluster, &head, call).await;
         }

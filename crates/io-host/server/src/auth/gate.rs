@@ -7,6 +7,7 @@ use super::authenticator::logins::Logins;
 use super::call::Call;
 use crate::error::ServerError;
 use crate::metrics::Metrics;
+use crate::transport::budget::budgets::Callers;
 use crate::transport::budget::share::{Share, Shares};
 use crate::transport::identity::Origin;
 use api::etcd::error::Status;
@@ -47,8 +48,9 @@ impl Gate {
         metrics: &Metrics,
     ) -> Result<Self, ServerError> {
         let lost = metrics.counted.audit_lost.clone();
-        let audit =
-            config.audit.clone().map(|it| Audit::open(it, Arc::clone(&authenticator), lost));
+        let audit = config.audit.clone().map(|it| {
+            Audit::open(it, Arc::clone(&authenticator), lost, metrics.clients.audit_bytes)
+        });
         Ok(Self {
             access: config.effective_access(),
             authenticator,
@@ -98,6 +100,15 @@ impl Gate {
         matches!(call.caller(), Caller::Anonymous) && self.requires_users()
     }
 
+    /// Returns whose budgets a connection is charged to before it has made a request.
+    pub(crate) fn new_callers(&self) -> Callers {
+        let level = self.known_protection().map_or(Level::Open, level_of);
+        match self.requires_users() || !RouteClass::EtcdData.is_served_at(level) {
+            true => Callers::Unauthenticated,
+            false => Callers::Users,
+        }
+    }
+
     /// Returns the budget share that the call is charged to.
     pub(crate) fn share_of(&self, call: &Call, origin: &Origin, shares: &mut Shares) -> Arc<Share> {
         let from = call.address().unwrap_or(origin.from);
@@ -105,7 +116,7 @@ impl Gate {
             Caller::User { name, .. } | Caller::Token { name } => {
                 shares.of_user(Some(name.clone()), from)
             }
-            Caller::Administrator => shares.of_user(Some("root".into()), from),
+            Caller::Administrator => shares.of_administrator(from),
             _ if self.requires_users() => shares.of_unauthenticated(from),
             _ => shares.of_user(None, from),
         }

@@ -11,9 +11,10 @@ use crate::frontend::grpc::frame::decoded;
 use crate::frontend::grpc::lists;
 use crate::frontend::grpc::trailers;
 use crate::lane::watch_pacer::PacedWaker;
-use crate::lane::watch_queue::{WatchPayload, WatchQueue, WatchUpdate};
+use crate::lane::watch_queue::{WatchPayload, WatchQueue, WatchUpdate, WatchUpdates};
 use crate::os::clock;
-use crate::transport::budget::pool::{Charge, Pool};
+use crate::transport::budget::pool::Charge;
+use crate::transport::budget::share::Share;
 use api::etcd::error::{Code, Status};
 use api::etcd::watch::encoded_events::{EncodedEvents, Response};
 use api::etcd::watch::{StreamOut, WatchEvent, WatchStream, end_of_stream, watch_bytes};
@@ -32,7 +33,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::sync::mpsc;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 /// The gRPC path of the call.
@@ -52,10 +52,10 @@ pub(in crate::frontend) fn serve(
     dispatcher: &Dispatcher,
     converters: Arc<Converters>,
     call: Call,
-    pool: &Arc<Pool>,
+    share: &Share,
     requests: MessageStream,
 ) -> http::Response<ResponseBody> {
-    let (events, updates) = WatchQueue::new(Some(Arc::clone(pool)));
+    let (events, updates) = WatchQueue::new(Some(Arc::clone(&share.events)));
     dispatcher.metrics().counted.streams.inc();
     trailers::response(WatchBody {
         dispatcher: dispatcher.clone(),
@@ -66,7 +66,7 @@ pub(in crate::frontend) fn serve(
         released: VecDeque::new(),
         stream: WatchStream::new(),
         requests: Some(requests),
-        charge: pool.nothing(),
+        charge: share.watches.nothing(),
         events,
         updates,
         paced_waker: dispatcher.watch_pacer.waker(),
@@ -97,7 +97,7 @@ struct WatchBody {
     /// The memory charged for the stream's watches.
     charge: Charge,
     events: Arc<WatchQueue>,
-    updates: mpsc::UnboundedReceiver<WatchUpdate>,
+    updates: WatchUpdates,
     paced_waker: PacedWaker,
     ticks: Interval,
     /// Responses that do not fit in `outgoing` yet.
@@ -144,7 +144,7 @@ impl Stream for WatchBody {
 impl WatchBody {
     fn poll_requests(&mut self, context: &mut Context<'_>) {
         while self.responses.len() < RESPONSES_WAITING
-            && let Some(requests) = &self.requests
+            && let Some(requests) = &mut self.requests
             && let Poll::Ready(request) = requests.poll_message(context)
         {
             match request.map(|message| message.and_then(decode)) {
@@ -243,6 +243,10 @@ impl WatchBody {
                 // The channel cannot close: `self` holds a sender.
                 Poll::Ready(None) | Poll::Pending => break,
             }
+        }
+        if self.opening.is_empty() {
+            // Both are empty. Free them, because most streams never create another watch.
+            (self.opening, self.released) = Default::default();
         }
         self.dispatcher.credit(mem::take(&mut self.taken));
     }

@@ -29,17 +29,12 @@ impl MessageRules {
         }
     }
 
-    /// See [`Rules::end`].
-    pub(crate) fn end(self, bytes: &[u8]) -> Result<Option<usize>, Status> {
-        self.0.end(bytes).map_err(|why| self.status(why))
-    }
-
     /// See [`Rules::message`].
     pub(crate) fn message(self, frame: Bytes) -> Result<Bytes, Status> {
         self.0.message(frame).map_err(|why| self.status(why))
     }
 
-    fn status(self, why: FrameError) -> Status {
+    pub(super) fn status(self, why: FrameError) -> Status {
         match why {
             // Give an unauthenticated caller the same error as for a small request, because that
             // error makes clients log in.
@@ -76,6 +71,12 @@ impl MessageBuffer {
     /// Returns the number of bytes received so far.
     pub(crate) fn bytes(&self) -> usize {
         self.whole.as_ref().map_or(self.reassembler.partial_bytes(), Bytes::len)
+    }
+
+    /// Returns the size of the message if it is incomplete and its header has arrived, or else
+    /// zero.
+    pub(crate) fn announced_bytes(&self, rules: MessageRules) -> usize {
+        self.reassembler.announced_bytes(rules.0).unwrap_or(0)
     }
 
     /// Returns the message after the client has ended the stream.

@@ -7,7 +7,7 @@ use super::response::{Delivery, UnaryResponse, has_many_pairs, take_in_time};
 use super::unary::{MessageReader, Method, Read, UnaryCall};
 use crate::auth::call::{Authenticated, Call};
 use crate::auth::dispatcher::{Batch, Dispatcher};
-use crate::bounds::CALL_BYTES;
+use crate::bounds::{BLOCKED_CONNECTION_BYTES, CALL_BYTES, WINDOWS};
 use crate::frontend::converters::Converters;
 use crate::frontend::etcd::kv::leases;
 use crate::frontend::etcd::lease::check_not_elsewhere;
@@ -21,7 +21,9 @@ use crate::frontend::http::{HttpClient, HttpRoutes};
 use crate::lane::item::IdMap;
 use crate::lane::responses::{LaneResponse, ResponseQueue};
 use crate::metrics::calls::{CallMeter, CountedCall};
-use crate::transport::budget::share::{Budgets, Share, Shares};
+use crate::transport::admission::Admission;
+use crate::transport::budget::budgets::{Budgets, Callers};
+use crate::transport::budget::share::{Share, Shares};
 use crate::transport::client_socket::ClientSocket;
 use crate::transport::http2::keepalives::Keepalives;
 use crate::transport::traffic::Traffic;
@@ -37,18 +39,20 @@ use h2::{Reason, RecvStream};
 use http::request::Parts;
 use http::{HeaderMap, Request};
 use ingress::gateway::RequestBody;
+use ingress::http2::{CALL_STATE_BYTES, Inflow, TABLE_STEP_BYTES, Throttle};
 use proto::access::RouteClass;
 use proto::cause::Cause;
 
 use std::future::{poll_fn, ready};
-use std::pin::Pin;
+use std::io::ErrorKind;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::task::unconstrained;
 use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
-use tracing::debug;
+use tracing::{debug, info, warn};
 
 /// How often to check for cancelled calls. Deadlines are timed separately.
 const SWEEP: Duration = Duration::from_millis(100);
@@ -68,7 +72,7 @@ const UNAUTHENTICATED_PATHS: [&str; 2] =
 #[derive(Clone, Debug)]
 pub(crate) struct ServiceContext {
     pub(crate) dispatcher: Arc<Dispatcher>,
-    pub(in crate::frontend) http: HttpRoutes,
+    pub(in crate::frontend) http: Arc<HttpRoutes>,
     /// The metrics of the hot calls, indexed by [`Method`].
     pub(in crate::frontend) hot_meters: [Arc<CallMeter>; Method::ALL.len()],
     pub(crate) serves_grpc: bool,
@@ -76,6 +80,18 @@ pub(crate) struct ServiceContext {
     pub(in crate::frontend) converters: Arc<Converters>,
     pub(crate) keepalive: Keepalive,
     pub(crate) trusted_proxies: Arc<[String]>,
+}
+
+/// The requests that a connection may make.
+#[derive(Debug)]
+pub(in crate::frontend) enum Access {
+    /// All requests.
+    Client,
+    /// Probes and administration. A user's other requests are rejected, unless the connection can
+    /// be moved to the users' budget by then.
+    Pending(Arc<Admission>),
+    /// HTTP probes. Any other request closes the connection.
+    ProbesOnly,
 }
 
 /// The result of work that spans several polls of the connection.
@@ -96,15 +112,19 @@ type SlowFuture = Pin<Box<dyn Future<Output = Slow> + Send>>;
 
 /// One HTTP/2 client connection.
 pub(crate) struct Connection {
-    shared: ServiceContext,
+    shared: Arc<ServiceContext>,
     client: HttpClient,
     http2: h2::server::Connection<ClientSocket, Bytes>,
     keepalives: Keepalives,
     traffic: Arc<Traffic>,
     shares: Shares,
     watchdog: Watchdog,
-    /// If true, the connection may only make probe requests. Any other request closes it.
-    probes_only: bool,
+    access: Access,
+    throttle: Throttle,
+    /// The largest size that the HTTP/2 library's tables have had, which they keep.
+    table_bytes: usize,
+    /// This connection's part of [`Traffic::spare_bytes`].
+    spare_bytes: usize,
     /// True while any call is in progress.
     calls: Arc<AtomicBool>,
     slow: FuturesUnordered<SlowFuture>,
@@ -121,23 +141,23 @@ pub(crate) struct Connection {
 impl Connection {
     /// Creates a connection. It keeps `calls` set while any call is active.
     pub(in crate::frontend) fn new(
-        shared: ServiceContext,
+        shared: Arc<ServiceContext>,
         client: HttpClient,
         mut http2: h2::server::Connection<ClientSocket, Bytes>,
         calls: Arc<AtomicBool>,
         traffic: Arc<Traffic>,
-        probes_only: bool,
+        access: Access,
     ) -> Self {
         let waiting = shared.dispatcher.metrics().counted.responses.clone();
-        if !probes_only && !shared.dispatcher.gate.requires_users() {
-            traffic.identify();
-        }
         Self {
             keepalives: Keepalives::new(http2.ping_pong(), shared.keepalive),
             shares: Shares::new(Arc::clone(&shared.budgets), Arc::clone(&traffic)),
             traffic,
             watchdog: Watchdog::new(),
-            probes_only,
+            access,
+            throttle: Throttle::new(WINDOWS),
+            table_bytes: 0,
+            spare_bytes: 0,
             shared,
             client,
             calls,
@@ -152,9 +172,11 @@ impl Connection {
         }
     }
 
-    /// Serves the connection until it closes. Once `closing` completes, it stops after the active
+    /// Serves the connection until it closes. When the server shuts down, it stops after the active
     /// calls have finished.
-    pub(crate) async fn serve(mut self, closing: impl Future<Output = ()>) {
+    pub(crate) async fn serve(&mut self) {
+        let closing = self.shared.dispatcher.closing();
+        let from = self.client.origin.from;
         let revoked = self.client.origin.revoked();
         let traffic = Arc::clone(&self.traffic);
         let unidentified = async {
@@ -164,12 +186,13 @@ impl Connection {
         tokio::select! {
             biased;
             () = poll_fn(|context| self.poll(context)) => {}
-            () = revoked => {}
+            () = revoked => warn!(%from, "closed client connection: the certificate has been revoked"),
             () = closing => {
                 self.http2.graceful_shutdown();
                 poll_fn(|context| self.poll(context)).await;
             }
             true = unidentified => {
+                info!(%from, "closing client connection: the client has not authenticated in time");
                 self.http2.graceful_shutdown();
                 // The connection is closed whether or not its calls finish in time.
                 let _ = timeout(UNAUTHENTICATED_TIMEOUT, poll_fn(|context| self.poll(context))).await;
@@ -189,6 +212,7 @@ impl Connection {
             return Poll::Ready(());
         }
         self.calls.store(self.http2.has_streams(), Ordering::Relaxed);
+        self.report_spare();
         if self.traffic.maybe_resume() {
             context.waker().wake_by_ref();
         }
@@ -207,11 +231,15 @@ impl Connection {
         }
         self.submit();
         self.poll_sweep(context);
+        self.poll_throttle(context);
+        let from = self.client.origin.from;
         if self.watchdog.poll_stalled(context, &self.traffic, &self.shares).is_ready() {
-            debug!(from = %self.client.origin.from, "closed connection because the client is not reading its responses");
+            warn!(%from, "closed client connection: the client is not reading its responses");
             return Poll::Ready(());
         }
-        self.keepalives.poll_timed_out(context)
+        self.keepalives.poll_timed_out(context).map(|()| {
+            info!(%from, "closed client connection: the client did not respond to a ping");
+        })
     }
 
     /// Polls the HTTP/2 library for I/O and starts any new calls. Returns false if the connection
@@ -220,10 +248,88 @@ impl Connection {
         loop {
             match self.http2.poll_accept(context) {
                 Poll::Ready(Some(Ok((request, respond)))) => self.begin(request, respond, context),
-                Poll::Ready(Some(Err(_)) | None) => return false,
+                Poll::Ready(Some(Err(why))) => {
+                    self.log_failure(&why);
+                    return false;
+                }
+                Poll::Ready(None) => return false,
                 Poll::Pending => return true,
             }
         }
+    }
+
+    fn log_failure(&self, why: &h2::Error) {
+        let from = self.client.origin.from;
+        // `ClientSocket` reports its own reasons for closing as `Other`.
+        if why.is_library() || why.get_io().is_some_and(|it| it.kind() == ErrorKind::Other) {
+            warn!(%from, %why, "closed client connection");
+        } else {
+            debug!(%from, %why, "client connection failed");
+        }
+    }
+
+    /// Reports the memory that no call is charged for. The first few entries of the tables are part
+    /// of the fixed charge for the connection.
+    fn report_spare(&mut self) {
+        let in_use = (self.waiting.len() + self.slow.len()) * CALL_STATE_BYTES;
+        self.table_bytes = self.table_bytes.max(in_use).max(self.traffic.backlog());
+        let unsent = if self.traffic.is_blocked() { BLOCKED_CONNECTION_BYTES } else { 0 };
+        self.set_spare((self.table_bytes - in_use) / TABLE_STEP_BYTES * TABLE_STEP_BYTES + unsent);
+    }
+
+    fn set_spare(&mut self, bytes: usize) {
+        let before = std::mem::replace(&mut self.spare_bytes, bytes);
+        if before != bytes {
+            self.traffic.spare_bytes.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
+        }
+    }
+
+    fn poll_throttle(&mut self, context: &Context<'_>) {
+        if self.throttle.check(self.traffic.read(), self.shares.call_accounts()) {
+            self.shared.dispatcher.metrics().counted.connections_throttled.inc();
+        }
+        if self.throttle.apply(&mut self.http2) {
+            context.waker().wake_by_ref();
+        }
+    }
+
+    /// Returns true if the connection may make requests that only clients can. Otherwise, asks the
+    /// client to reconnect, which may take it to another member.
+    fn is_admitted(&mut self, callers: Callers) -> bool {
+        match &self.access {
+            Access::Client => return true,
+            Access::Pending(admission) if admission.admit(callers) => {
+                if callers == Callers::Users {
+                    self.access = Access::Client;
+                }
+                return true;
+            }
+            Access::Pending(_) => self.http2.graceful_shutdown(),
+            Access::ProbesOnly => self.close_for_client_request(),
+        }
+        false
+    }
+
+    /// Returns true if a user's gRPC call of this class may be served. Only data calls need the
+    /// connection to be admitted.
+    fn may_serve_user(&mut self, class: RouteClass) -> bool {
+        match (&self.access, class) {
+            (_, RouteClass::EtcdData) => return self.is_admitted(Callers::Users),
+            (Access::Pending(admission), RouteClass::Description | RouteClass::Administration) => {
+                match admission.try_admit(Callers::Users) {
+                    Ok(()) => self.access = Access::Client,
+                    Err(_) => admission.on_operator(),
+                }
+            }
+            _ => {}
+        }
+        true
+    }
+
+    fn close_for_client_request(&mut self) {
+        let from = self.client.origin.from;
+        info!(%from, "closed client connection: this port only serves health checks and metrics");
+        self.http2.abrupt_shutdown(Reason::REFUSED_STREAM);
     }
 
     fn begin(
@@ -236,8 +342,8 @@ impl Connection {
         if content::is_page(&parts) {
             return self.route_http(parts, body, respond);
         }
-        if self.probes_only {
-            return self.http2.abrupt_shutdown(Reason::REFUSED_STREAM);
+        if matches!(self.access, Access::ProbesOnly) {
+            return self.close_for_client_request();
         }
         let path = parts.uri.path();
         let headers = &parts.headers;
@@ -267,6 +373,9 @@ impl Connection {
         if !class.is_served_at(level) {
             return self.reject_closed(call, counted, share, &parts, body, respond);
         }
+        if share.callers == Callers::Users && !self.may_serve_user(class) {
+            return reject_unread(counted, respond, &Status::TOO_MANY_CONNECTIONS);
+        }
         let Some(method) = method else {
             return self.relay(call, counted, share, Request::from_parts(parts, body), respond);
         };
@@ -292,6 +401,7 @@ impl Connection {
             charge: share.calls.nothing(),
             share,
             large: None,
+            turn: None,
             record: None,
             counted,
         };
@@ -356,18 +466,26 @@ impl Connection {
 
     /// Serves a request that is not gRPC. Probes are charged to the budgets for unauthenticated
     /// callers, so that long polls cannot starve them.
-    fn route_http(&mut self, parts: Parts, body: RecvStream, respond: SendResponse<Bytes>) {
+    fn route_http(&mut self, parts: Parts, body: RecvStream, mut respond: SendResponse<Bytes>) {
         let request = HttpRequest::of(&parts);
-        let body = RequestBody::of_http2(body);
+        let inflow = Inflow::new(body, self.throttle.valve());
+        let body = RequestBody::of_http2(inflow.clone());
         let (share, response) = self.shared.http.route(&self.client, &mut self.shares, parts, body);
         let is_known = share.is_some();
-        if is_known && self.probes_only {
-            return self.http2.abrupt_shutdown(Reason::REFUSED_STREAM);
+        if share.as_ref().is_some_and(|share| !self.is_admitted(share.callers)) {
+            let why = &Status::TOO_MANY_CONNECTIONS;
+            let rejection = trailers::not_grpc(http::StatusCode::SERVICE_UNAVAILABLE, why);
+            return drop(respond.send_response(rejection, true));
         }
         let share =
             share.unwrap_or_else(|| self.shares.of_unauthenticated(self.client.origin.from));
-        let served = self.relay_for(share, respond).http(request, is_known, response);
-        self.slow.push(Box::pin(served.map(|()| Slow::Ended)));
+        let mut unread = share.calls.nothing();
+        let relay = self.relay_for(share, respond);
+        self.slow.push(Box::pin(async move {
+            let served = pin!(relay.http(request, is_known, response));
+            inflow.fill_during(served, |bytes| unread.try_resize(bytes).is_ok()).await;
+            Slow::Ended
+        }));
     }
 
     fn relay_for(&self, share: Arc<Share>, respond: SendResponse<Bytes>) -> Relay {
@@ -385,8 +503,9 @@ impl Connection {
     ) {
         self.queue();
         let relay = self.relay_for(share, respond);
+        let valve = self.throttle.valve();
         self.slow.push(Box::pin(unconstrained(async move {
-            counted.code = relay.call(call, counted.kind(), request).await;
+            counted.code = relay.call(call, counted.kind(), request, valve).await;
             drop(counted);
             Slow::Ended
         })));
@@ -396,10 +515,16 @@ impl Connection {
     fn read(&mut self, mut unary: UnaryCall, mut reader: MessageReader, context: &mut Context<'_>) {
         match reader.poll(context, &mut unary.charge) {
             Poll::Ready(read) => self.on_read(unary, read),
-            Poll::Pending => self.slow.push(Box::pin(async move {
-                let read = reader.read(&mut unary.charge, &unary.share, unary.call.deadline).await;
-                Slow::Read(unary, read)
-            })),
+            Poll::Pending => {
+                let mut valve = self.throttle.valve();
+                self.slow.push(Box::pin(async move {
+                    let UnaryCall { charge, share, call, .. } = &mut unary;
+                    let read = reader.read_through(Some(&mut valve), charge, share, call.deadline);
+                    let read = read.await;
+                    unary.turn = valve.take_turn();
+                    Slow::Read(unary, read)
+                }));
+            }
         }
     }
 
@@ -543,7 +668,7 @@ impl Connection {
     }
 
     fn delivery(&self, unary: UnaryCall) -> Delivery {
-        let ServiceContext { dispatcher, converters, .. } = &self.shared;
+        let ServiceContext { dispatcher, converters, .. } = &*self.shared;
         Delivery::new(unary, Arc::clone(dispatcher), Arc::clone(converters))
     }
 
@@ -587,7 +712,10 @@ impl Connection {
     }
 
     fn rearm(&mut self, now: Instant) {
-        if !self.waiting.is_empty() {
+        if self.waiting.is_empty() {
+            // Free the tables, so that an idle connection does not keep them.
+            (self.waiting, self.arrived, self.requests) = Default::default();
+        } else {
             let deadlines = self.waiting.values().filter_map(|unary| unary.call.deadline);
             let next = deadlines.min().unwrap_or(now + SWEEP).min(now + SWEEP);
             self.sweep.as_mut().reset(next);
@@ -604,6 +732,7 @@ fn reject_unread(mut counted: CountedCall, mut respond: SendResponse<Bytes>, why
 
 impl Drop for Connection {
     fn drop(&mut self) {
+        self.set_spare(0);
         self.waiting.keys().for_each(|id| self.shared.dispatcher.forget(*id));
     }
 }

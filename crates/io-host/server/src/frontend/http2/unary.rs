@@ -21,6 +21,7 @@ use etcd::{Delivery, Query};
 use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
 use ingress::budget::guarded;
+use ingress::http2::{Turn, Valve};
 use model::contract::Command as _;
 use node::event::{Body, Request};
 use proto::access::RouteClass;
@@ -99,6 +100,8 @@ pub(super) struct UnaryCall {
     /// The slot for a response that can be as large as a keyspace. It is held until the response's
     /// memory has been reserved.
     pub(super) large: Option<Reservation>,
+    /// Set if the request was received while its connection was throttled.
+    pub(super) turn: Option<Turn>,
     /// The call's pending audit record.
     pub(super) record: Option<PendingAudit>,
     pub(super) counted: CountedCall,
@@ -186,6 +189,8 @@ pub(super) struct MessageReader {
     incoming: MessageBuffer,
     /// Bytes that are charged in addition to the message.
     overhead: usize,
+    /// Bytes that were received, and that the flow control window has not been reopened for.
+    unreleased: usize,
 }
 
 /// The message or an error, or `None` if the client has disconnected.
@@ -193,11 +198,12 @@ pub(super) type Read = Option<Result<Bytes, Status>>;
 
 impl MessageReader {
     pub(super) fn new(body: RecvStream, rules: MessageRules, overhead: usize) -> Self {
-        Self { body, rules, incoming: MessageBuffer::default(), overhead }
+        Self { body, rules, incoming: MessageBuffer::default(), overhead, unreleased: 0 }
     }
 
-    /// Reads to the end of the stream, releasing flow control capacity along the way. `charge`
-    /// grows with the bytes actually received, never with the length that the client announces.
+    /// Reads to the end of the stream. `charge` grows with the bytes actually received, never with
+    /// the length that the client announces. The flow control window is not reopened until
+    /// [`Self::read`] is called.
     pub(super) fn poll(&mut self, context: &mut Context<'_>, charge: &mut Charge) -> Poll<Read> {
         while !self.body.is_end_stream() {
             let Poll::Ready(piece) = self.body.poll_data(context) else {
@@ -208,35 +214,127 @@ impl MessageReader {
             };
             let Some(piece) = piece else { break };
             let Ok(piece) = piece else { return Poll::Ready(None) };
-            let _ = self.body.flow_control().release_capacity(piece.len());
+            self.unreleased += piece.len();
             if let Err(why) = self.incoming.push(piece, self.rules) {
                 return Poll::Ready(Some(Err(why)));
             }
         }
+        self.release_window();
         let message = std::mem::take(&mut self.incoming).finish(self.rules);
         let charged =
             |message: Bytes| charge.try_resize(self.overhead + message.len()).map(|()| message);
         Poll::Ready(Some(message.and_then(charged)))
     }
 
+    fn release_window(&mut self) {
+        if self.unreleased > 0 {
+            let _ = self.body.flow_control().release_capacity(std::mem::take(&mut self.unreleased));
+        }
+    }
+
     /// Reads the rest of the message. Fails if the client is too slow.
     pub(super) async fn read(
+        self,
+        charge: &mut Charge,
+        share: &Share,
+        deadline: Option<Instant>,
+    ) -> Read {
+        self.read_through(None, charge, share, deadline).await
+    }
+
+    /// Like [`Self::read`], but lets `valve` decide when the client may send more.
+    pub(super) async fn read_through(
         mut self,
+        mut valve: Option<&mut Valve>,
         charge: &mut Charge,
         share: &Share,
         deadline: Option<Instant>,
     ) -> Read {
         let is_scarce = |it: &Share| it.calls.account.is_scarce() || it.streams.account.is_scarce();
-        let why = tokio::select! {
-            biased;
-            read = poll_fn(|context| self.poll(context, charge)) => return read,
-            () = deadline::until(deadline) => deadline::exceeded(),
-            () = sleep(TRANSFER_TIMEOUT) => deadline::exceeded(),
-            () = share.too_slow(Traffic::read, is_scarce) => {
-                share.calls.account.count_rejection();
-                Status::TOO_MANY_REQUESTS
+        loop {
+            let read = poll_fn(|context| self.poll_through(context, valve.as_deref_mut(), charge));
+            let is_in_the_way = tokio::select! {
+                biased;
+                read = read => return read,
+                () = deadline::until(deadline) => return Some(Err(deadline::exceeded())),
+                () = sleep(TRANSFER_TIMEOUT) => false,
+                () = share.too_slow(Traffic::read, is_scarce) => true,
+            };
+            if valve.as_deref_mut().is_some_and(Valve::take_delayed) {
+                continue;
             }
-        };
-        Some(Err(why))
+            if !is_in_the_way {
+                return Some(Err(deadline::exceeded()));
+            }
+            share.calls.account.count_rejection();
+            return Some(Err(Status::TOO_MANY_REQUESTS));
+        }
+    }
+
+    fn poll_through(
+        &mut self,
+        context: &mut Context<'_>,
+        mut valve: Option<&mut Valve>,
+        charge: &mut Charge,
+    ) -> Poll<Read> {
+        let read = self.poll(context, charge);
+        let request_bytes = self.incoming.announced_bytes(self.rules);
+        if read.is_pending() && valve.as_mut().is_none_or(|it| it.poll_turn(context, request_bytes))
+        {
+            self.release_window();
+        }
+        if let Some(valve) = valve {
+            valve.withhold(self.unreleased);
+        }
+        read
+    }
+}
+
+impl Drop for MessageReader {
+    /// The library would otherwise keep the window of a rejected request closed until its stream
+    /// is gone.
+    fn drop(&mut self) {
+        self.release_window();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bounds::WINDOWS;
+    use crate::transport::budget::budgets::Budgets;
+    use crate::transport::budget::share::Shares;
+    use ingress::http2::Throttle;
+    use std::pin::pin;
+    use std::task::Waker;
+    use tokio::time::timeout;
+
+    #[tokio::test(start_paused = true)]
+    async fn waiting_for_a_turn_does_not_count_as_the_client_being_slow() {
+        let mut shares = Shares::new(Budgets::unlimited().into(), Arc::default());
+        let share = shares.of_user(None, [127, 0, 0, 1].into());
+        let mut throttle = Throttle::new(WINDOWS);
+        let _held = share.calls.try_charge(40 << 20).unwrap();
+        assert!(throttle.check(40 << 20, shares.call_accounts()));
+        let mut ahead = throttle.valve();
+        assert!(ahead.poll_turn(&mut Context::from_waker(Waker::noop()), usize::MAX));
+
+        let (near, far) = tokio::io::duplex(1 << 16);
+        let (mut client, connection) = h2::client::handshake(near).await.unwrap();
+        tokio::spawn(connection);
+        let head = http::Request::post("http://trimaran/").body(()).unwrap();
+        let (_response, mut request) = client.send_request(head, false).unwrap();
+        request.send_data(Bytes::from_static(b"\0\0\x01\0\0"), false).unwrap();
+        let mut server = h2::server::handshake(far).await.unwrap();
+        let (call, _respond) = server.accept().await.unwrap().unwrap();
+        tokio::spawn(async move { server.accept().await.is_some() });
+
+        let rules = MessageRules::of(call.headers(), 1 << 20).unwrap();
+        let reader = MessageReader::new(call.into_body(), rules, 0);
+        let (mut valve, mut charge) = (throttle.valve(), share.calls.nothing());
+        let mut read = pin!(reader.read_through(Some(&mut valve), &mut charge, &share, None));
+        assert!(timeout(5 * TRANSFER_TIMEOUT, read.as_mut()).await.is_err());
+        drop(ahead);
+        assert_eq!(read.await, Some(Err(deadline::exceeded())), "now the client is slow");
     }
 }

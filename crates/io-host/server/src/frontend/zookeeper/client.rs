@@ -8,10 +8,13 @@ use crate::auth::service::zookeeper::{log_in, reconfigure};
 use crate::metrics::zookeeper::ClientMeter;
 use crate::os::clock;
 use crate::peer::question::running_participants;
+use crate::transport::admission::Admission;
 use crate::transport::budget::Reservation;
+use crate::transport::budget::budgets::Callers;
 use crate::transport::budget::pool::Charge;
 use crate::transport::budget::share::{Share, Shares};
 use crate::transport::identity::Origin;
+use crate::transport::traffic::Traffic;
 use api::zookeeper::{ClientReply, Connection, Disconnect, Login, Peer, Step};
 use base::codec::Codec;
 use bytes::{Buf, BytesMut};
@@ -30,7 +33,7 @@ use tls::Stream;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
-use tracing::warn;
+use tracing::{debug, info, warn};
 
 /// Limits on the number and total size of outstanding requests. The socket is not read while either
 /// limit is reached.
@@ -68,6 +71,7 @@ const OVER_BUDGET: Disconnect = Disconnect("the client exceeded its memory budge
 struct Client<'a> {
     service: &'a Service,
     origin: &'a Origin,
+    admission: &'a Admission,
     call: Call,
     reads: Consistency,
     protocol: Connection,
@@ -142,6 +146,17 @@ pub(super) struct Accepted {
     pub(super) prefix: [u8; 4],
     /// True if the port serves linearizable reads.
     pub(super) is_linearizable: bool,
+    pub(super) traffic: Arc<Traffic>,
+    pub(super) admission: Admission,
+}
+
+/// Logs why a connection was closed. That is routine if the client closed it.
+pub(super) fn log_close(from: SocketAddr, why: &str) {
+    if why == BROKEN.0 || why == Disconnect::CLOSED.0 {
+        debug!(%from, why, "ZooKeeper connection closed");
+    } else {
+        info!(%from, why, "closed ZooKeeper connection");
+    }
 }
 
 /// Serves a connection until it closes, and returns the reason for the log.
@@ -154,7 +169,7 @@ pub(super) async fn serve(
     let Ok(call) = service.dispatcher.gate.authenticate(origin, &http::HeaderMap::new()) else {
         return "failed to identify the caller";
     };
-    if service.setup.prepare(Some(&call)).await.is_err() {
+    if Box::pin(service.setup.prepare(Some(&call))).await.is_err() {
         return "the ZooKeeper keyspace is unavailable";
     }
     if !service.dispatcher.metrics().zookeeper.has_clients() {
@@ -200,7 +215,8 @@ fn charges_of(share: &Share) -> [Charge; 2] {
 
 impl<'a> Client<'a> {
     fn new(service: &'a Service, accepted: &'a Accepted, call: Call) -> Option<Self> {
-        let &Accepted { ref origin, from, prefix, is_linearizable } = accepted;
+        let &Accepted { ref origin, from, prefix, is_linearizable, ref traffic, ref admission } =
+            accepted;
         let mut peer = Peer {
             address: origin.from,
             subjects: origin.subjects(),
@@ -208,7 +224,7 @@ impl<'a> Client<'a> {
             needs_user: service.dispatcher.gate.requires_users(),
         };
         getrandom::fill(peer.random.as_flattened_mut()).ok()?;
-        let mut shares = Shares::new(Arc::clone(&service.budgets), Arc::default());
+        let mut shares = Shares::new(Arc::clone(&service.budgets), Arc::clone(traffic));
         let share = service.dispatcher.gate.share_of(&call, origin, &mut shares);
         Some(Self {
             reads: if is_linearizable { Consistency::LINEARIZABLE } else { Consistency::SESSION },
@@ -227,18 +243,28 @@ impl<'a> Client<'a> {
             shares,
             service,
             origin,
+            admission,
             call,
         })
     }
 
+    /// Moves the connection to the users' budget, if its caller is a user.
+    fn admit(&self) -> Result<(), Disconnect> {
+        match self.share.callers == Callers::Users && !self.admission.admit(Callers::Users) {
+            true => Err(Disconnect("too many connections")),
+            false => Ok(()),
+        }
+    }
+
     async fn run(&mut self, stream: &mut Stream) -> Result<Infallible, Disconnect> {
+        self.admit()?;
         let (mut reader, mut writer) = tokio::io::split(stream);
         let mut connect_timeout = pin!(sleep(CONNECT_TIMEOUT));
         let mut is_flushed = true;
         let mut reconfig: Option<BoxFuture<'_, _>> = None;
         loop {
             while let Some(login) = self.take_frames()? {
-                self.log_in(login, &mut reader).await?;
+                Box::pin(self.log_in(login, &mut reader)).await?;
             }
             if self.exchange()? && self.output.is_empty() {
                 // Yield and loop, because the parts of a `setWatches` produce no reply whose write
@@ -424,6 +450,7 @@ impl<'a> Client<'a> {
             self.share = dispatcher.gate.share_of(&call, self.origin, &mut self.shares);
             self.charges = charges_of(&self.share);
             self.call = call;
+            self.admit()?;
         }
         Ok(())
     }
@@ -543,7 +570,8 @@ impl<'a> Client<'a> {
 
 /// Reserves capacity in `input` for the next read, and for a frame of `wanted` bytes at its start.
 fn reserve_input(input: &mut BytesMut, wanted: usize, is_pipelined: bool) {
-    if input.is_empty() && input.capacity() > 32 * BUFFER_BYTES {
+    let kept_bytes_max = if is_pipelined { 32 * BUFFER_BYTES } else { 2 * BUFFER_BYTES };
+    if input.is_empty() && input.capacity() > kept_bytes_max {
         *input = BytesMut::new();
     }
     let needed = wanted.saturating_sub(input.len()).max(BUFFER_BYTES / 2);

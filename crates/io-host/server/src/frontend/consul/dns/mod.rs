@@ -5,8 +5,9 @@ mod source;
 
 use crate::auth::dispatcher::Dispatcher;
 use crate::os::socket::tune_client;
+use crate::transport::admission::Admission;
 use crate::transport::listen::{self, DnsSockets, Listener};
-use crate::transport::slots::ConnectionSlots;
+use crate::transport::slots::{ConnectionSlots, Protocol};
 use agent_runtime::Runtime;
 use agent_runtime::dns::{Freshness, Resolver, tcp, udp};
 use config::ConsulConfig;
@@ -18,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::UdpSocket;
 use tokio::task::JoinSet;
-use tracing::error;
+use tracing::{error, warn};
 
 /// Spawns a UDP task and a TCP task for each listen address.
 pub(super) fn serve(
@@ -33,6 +34,7 @@ pub(super) fn serve(
     let resolver = Arc::new(Resolver::new(
         Box::new(Catalog::new(dispatcher, config, agent)),
         Freshness { usual: Duration::ZERO, stale_max: Freshness::STALE_MAX },
+        dispatcher.metrics().clients.dns_bytes,
         config.settings.clone().into(),
         dispatcher.metrics().counted.dns.clone(),
         workers,
@@ -58,16 +60,23 @@ fn accept(
     let open = Arc::new(EvictOldest::new(tcp::CONNECTIONS_MAX));
     listen::accept(listener, move |mut socket, from| async move {
         let from = from.ip();
+        let callers = dispatcher.gate.new_callers();
         let connection = async move {
             tune_client(&socket).ok()?;
             let query =
                 slots.unresponsive.run(from, tcp::receive(&mut socket, &resolver)).await??;
-            let _slot = slots.client(from)?;
-            tcp::serve(socket, query, from, &resolver).await
+            let admission = Admission::new(slots, from, Protocol::Dns.bytes(false), Arc::default());
+            admission.admit(callers).then_some(())?;
+            tokio::select! {
+                served = tcp::serve(socket, query, from, &resolver) => served,
+                () = admission.evicted() => None,
+            }
         };
 
         tokio::select! {
-            _ = open.run(from, connection) => {}
+            served = open.run(from, connection) => if served.is_none() {
+                warn!(%from, "closed DNS connection: too many connections are open");
+            },
             () = dispatcher.closing() => {}
         }
     })

@@ -198,11 +198,12 @@ impl Frontend {
     /// Reserves memory for a connection from this address.
     fn reserve(&self, from: IpAddr, bytes: usize) -> Option<Reservation> {
         let account = self.shared.connection_memory.address_account(from);
-        let reserved = account.try_take(bytes);
-        if reserved.is_none() {
+        let mut reserved = account.nothing();
+        if !reserved.try_resize(bytes) {
             account.count_rejection();
+            return None;
         }
-        reserved
+        Some(reserved)
     }
 
     async fn admit(self: Arc<Self>, socket: TcpStream, from: IpAddr, closing: watch::Receiver<()>) {

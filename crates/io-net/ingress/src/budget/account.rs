@@ -157,8 +157,8 @@ impl Capacity {
     }
 
     /// Returns how much must be taken away from standing reservations. This is zero until they
-    /// hold seven eighths of the total, so that clients are not evicted right after they were
-    /// admitted.
+    /// hold seven eighths of the total, or all of it together with the essential ones, so that
+    /// clients are not evicted right after they were admitted.
     pub fn standing_excess(&self) -> usize {
         self.usage.standing_excess()
     }
@@ -250,9 +250,10 @@ impl Budget {
 
 impl Account {
     /// Returns the maximum amount charged for a single item. Larger items are capped at this, so
-    /// that they neither wait forever nor exhaust the budget for others.
+    /// that they neither wait forever nor exhaust the budget for others. It is never zero, because
+    /// an empty reservation would succeed however full the budget is.
     pub fn item_max(&self) -> usize {
-        self.budget.total().min(self.budget.capacity.usage.not_standing()) / 8
+        (self.budget.total().min(self.budget.capacity.usage.not_standing()) / 8).max(1)
     }
 
     /// Returns an empty reservation that can be resized later.
@@ -339,6 +340,9 @@ impl Account {
         change(&self.budget.capacity.usage.used);
         if self.budget.lifetime != Lifetime::Transient {
             change(&self.budget.capacity.usage.standing);
+        }
+        if self.budget.lifetime == Lifetime::Essential {
+            change(&self.budget.capacity.usage.essential);
         }
         if let Some(standing) = &self.standing {
             // The accounts of one connection can belong to different capacities, and locks.

@@ -77,3 +77,23 @@ fn an_administrator_is_served_when_nothing_is_free() {
     let take = |holder| calls.open(holder, [0; 4].into(), None).try_take(50).is_some();
     assert!(!take(Holder::Anonymous) && take(Holder::Administrator { reserve: 100 }));
 }
+
+/// A caller that waits for a full account would otherwise spin.
+#[test]
+fn a_full_account_waits_even_if_idle_clients_hold_more_than_the_total() {
+    let capacity = Capacity::new(800);
+    let _held = exhaust(&budget(&capacity, Lifetime::Standing));
+    capacity.resize(500);
+    let account = budget(&capacity, Lifetime::Transient).account(None, [0; 4].into());
+    assert!(account.is_full() && account.try_take(50).is_none());
+    assert!(account.take(1).now_or_never().is_none());
+}
+
+#[test]
+fn essential_reservations_do_not_get_admitted_clients_evicted() {
+    let capacity = Capacity::new(800);
+    let _held = [Lifetime::Standing, Lifetime::Essential].map(|it| exhaust(&budget(&capacity, it)));
+    assert_eq!(capacity.standing_excess(), 0);
+    capacity.resize(720);
+    assert_eq!(capacity.standing_excess(), 749 - 540);
+}

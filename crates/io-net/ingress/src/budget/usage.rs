@@ -23,6 +23,8 @@ pub(super) struct Usage {
     /// under the capacity's lock.
     pub(super) used: AtomicUsize,
     pub(super) standing: AtomicUsize,
+    /// The essential part of `standing`.
+    pub(super) essential: AtomicUsize,
 }
 
 impl Lifetime {
@@ -53,7 +55,8 @@ impl Usage {
 
     pub(super) fn standing_excess(&self) -> usize {
         let standing = self.standing.load(Relaxed);
-        if standing <= self.total.load(Relaxed) / 8 * 7 {
+        let total = self.total.load(Relaxed);
+        if standing <= total.min(total / 8 * 7 + self.essential.load(Relaxed)) {
             return 0;
         }
         standing.saturating_sub(self.total_for(Lifetime::Standing))

@@ -163,7 +163,10 @@ impl Shares {
             Caller::Unauthenticated(from) => (Callers::Unauthenticated, &Holder::Anonymous, from),
             Caller::Known(holder, from) => (Callers::Users, holder, from),
         };
-        let share = self.budgets.share(callers, holder, *from, &self.traffic, self.all.is_empty());
+        // A login may still hold its share, but that must not cost the user the allowances.
+        let is_first =
+            self.all.values().all(|it| callers == Callers::Users && it.callers != callers);
+        let share = self.budgets.share(callers, holder, *from, &self.traffic, is_first);
         Arc::clone(self.all.entry(caller).or_insert(share))
     }
 
@@ -220,6 +223,16 @@ impl Share {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_user_gets_the_allowances_even_while_the_login_holds_a_share() {
+        let budgets = Arc::new(Budgets::unlimited());
+        let mut shares = Shares::new(Arc::clone(&budgets), Arc::default());
+        let from = [127, 0, 0, 1].into();
+        let _login = shares.of_unauthenticated(from);
+        let _ping = shares.of_user(Some("alice".into()), from).calls.try_charge(100).unwrap();
+        assert_eq!(budgets.of(Callers::Users).calls.meter().used.get(), 0);
+    }
 
     /// The lane charges these for every watch stream, so they must not take the capacity's lock.
     #[test]

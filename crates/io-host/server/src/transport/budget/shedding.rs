@@ -84,7 +84,8 @@ impl Occupants {
     fn victims(&self, capacity: &Capacity, spare: usize) -> Vec<Arc<Occupant>> {
         let tolerated = capacity.total() / SPARE_DIVISOR;
         if spare >= capacity.total() || spare > tolerated && capacity.is_overbooked() {
-            return self.holders_of_spare(spare - tolerated);
+            // Free it in steps, since closing a few connections may already be enough.
+            return self.holders_of_spare((spare - tolerated).min(spare / 8));
         }
         match capacity.standing_excess() {
             0 => Vec::new(),

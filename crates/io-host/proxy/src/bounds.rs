@@ -8,8 +8,8 @@ use std::time::Duration;
 pub(crate) const MEMORY_BYTES_UNLIMITED: usize = 2 << 30;
 pub(crate) const MEMORY_BYTES_MIN: usize = 16 << 20;
 
-/// The resident memory of an idle connection, including its task and the buffers of its protocol library.
-/// A TLS session takes `TLS_BYTES` more.
+/// The resident memory of an idle connection, including its task and the buffers of its protocol
+/// library. A TLS session takes `TLS_BYTES` more.
 pub(crate) const CONNECTION_BYTES: usize = 28 << 10;
 pub(crate) const TLS_BYTES: usize = 9 << 10;
 

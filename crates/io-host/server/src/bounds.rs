@@ -23,8 +23,8 @@ pub(crate) const CALL_BYTES: usize = REQUEST_BYTES_IN_FLIGHT_MAX / REQUESTS_MAX;
 pub(crate) const STREAM_BYTES: usize = 12 << 10;
 pub(crate) const KEEP_ALIVE_STREAM_BYTES: usize = 7 << 10;
 
-/// The resident memory of an idle connection, including its task and the buffers of its protocol library.
-/// The `client_memory` tests of the CLI print it beside the charge. A TLS session takes
+/// The resident memory of an idle connection, including its task and the buffers of its protocol
+/// library. The `client_memory` tests of the CLI print it beside the charge. A TLS session takes
 /// `TLS_BYTES` more. A DNS connection buffers a response of up to 64 KiB.
 pub(crate) const HTTP2_CONNECTION_BYTES: usize = 20 << 10;
 pub(crate) const HTTP1_CONNECTION_BYTES: usize = 20 << 10;

@@ -17,8 +17,8 @@ use ingress::budget::Capacity;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
-/// Unauthenticated callers borrow this fraction of the users' free memory. If users take that memory
-/// all at once, the share is exceeded by the loan until the borrowers have been closed.
+/// Unauthenticated callers borrow this fraction of the users' free memory. If users take that
+/// memory all at once, the share is exceeded by the loan until the borrowers have been closed.
 const LOAN_DIVISOR: usize = 4;
 
 /// The memory that a node holds on behalf of its clients.

@@ -70,8 +70,8 @@ impl Admission {
         });
     }
 
-    /// Admits the connection as a client of this kind. If that fails, it keeps its role. Once it has
-    /// been admitted for users, it stays so.
+    /// Admits the connection as a client of this kind. If that fails, it keeps its role. Once it
+    /// has been admitted for users, it stays so.
     pub(crate) fn try_admit(&self, callers: Callers) -> Result<(), Shortage> {
         let mut outcome = Ok(());
         self.role.send_if_modified(|role| {

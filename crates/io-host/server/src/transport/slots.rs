@@ -4,8 +4,8 @@
 
 use super::budget::Reservation;
 use super::budget::budgets::{Budgets, Callers};
+use super::budget::occupants::Occupant;
 use super::budget::share::{ADMINISTRATOR, ALLOWANCE_BYTES, HTTP2_ALLOWANCE_BYTES};
-use super::budget::shedding::Occupant;
 use super::traffic::Traffic;
 use crate::bounds::{
     DNS_CONNECTION_BYTES, HTTP1_CONNECTION_BYTES, HTTP2_CONNECTION_BYTES, TLS_BYTES,
@@ -107,7 +107,8 @@ impl ConnectionSlots {
         counted: &LiveMetrics,
     ) -> (Self, mpsc::Receiver<()>) {
         let files = usize::try_from(files).unwrap_or(usize::MAX);
-        // Handshakes, connections that are waiting for one, and probes with operators each get a third.
+        // Handshakes, connections that are waiting for one, and probes with operators each get a
+        // third.
         let third = unadmitted_bytes / 3;
         let few = (files / 16).min(third / Protocol::Http2.bytes(true)).clamp(4, 1024);
         let waiting = (files / 8).min(third / WAITING_CONNECTION_BYTES);

@@ -19,7 +19,7 @@ pub(crate) struct Traffic {
     /// The memory that the connection, its streams and its watches hold while it is idle.
     pub(crate) standing_bytes: Arc<AtomicUsize>,
     /// The memory that the connection holds without having reserved it. See
-    /// [`shedding`](super::budget::shedding).
+    /// [`occupants`](super::budget::occupants).
     pub(crate) spare_bytes: Arc<AtomicUsize>,
     identified: AtomicBool,
     /// True while the socket buffers output instead of writing it.

@@ -119,7 +119,8 @@ async fn serve_connection(
         // If this fails, the client can still log in as a probe.
         let _ = admission.try_admit(Callers::Unauthenticated);
     } else if !admission.admit(Callers::Users) {
-        // The protocol has no error for this. ZooKeeper closes the connection at `maxClientCnxns` too.
+        // The protocol has no error for this. ZooKeeper closes the connection at `maxClientCnxns`
+        // too.
         return None;
     }
     let is_linearizable = port.is_linearizable;

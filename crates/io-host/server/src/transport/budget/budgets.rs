@@ -5,7 +5,7 @@
 //! callers and their connections have their own capacity, so they cannot take any resources away
 //! from users.
 
-use super::shedding::Occupants;
+use super::occupants::Occupants;
 use crate::bounds::{
     CONNECTION_RESPONSE_BYTES_MAX, LARGE_RESPONSES_MAX, RESPONSE_BYTES_MAX,
     UNAUTHENTICATED_BYTES_MAX, UNAUTHENTICATED_CONNECTION_BYTES_MAX,

@@ -28,8 +28,8 @@ const EVENTS_ALLOWANCE: usize = 4 << 10;
 const STREAMS_ALLOWANCE: usize = STREAM_BYTES + (1 << 10);
 const WATCHES_ALLOWANCE: usize = 1 << 10;
 
-/// What a connection pays for its allowances. It pays in full for the stream and the watch, which it
-/// can keep. The others are only used for a moment, and hardly ever at the same time.
+/// What a connection pays for its allowances. It pays in full for the stream and the watch, which
+/// it can keep. The others are only used for a moment, and hardly ever at the same time.
 pub(crate) const ALLOWANCE_BYTES: usize = CALL_BYTES;
 pub(crate) const HTTP2_ALLOWANCE_BYTES: usize =
     ALLOWANCE_BYTES + STREAMS_ALLOWANCE + WATCHES_ALLOWANCE;

@@ -1,135 +1,15 @@
 //! Closes connections when the clients' share of memory has shrunk below what idle clients hold.
-//!
-//! Calls and responses give their memory back within seconds, but connections and watches never do.
-//! The address that holds the most loses its largest connection first. Its clients then reconnect,
-//! to this member if there is room or to another one.
-//!
-//! A connection can also hold *spare* memory that it has never reserved: the HTTP/2 library's tables
-//! keep the size of the largest burst of calls, and only closing the connection frees them. Spare
-//! memory is taken off the share. If there is much of it, the connections that hold it are closed
-//! before any other.
+//! [`occupants`](super::occupants) decides which ones.
 
 use super::budgets::{Budgets, Callers};
 use crate::metrics::Metrics;
-use crate::transport::traffic::Traffic;
-use ingress::budget::Capacity;
-use ingress::network::Network;
-use parking_lot::Mutex;
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap, HashMap};
-use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
-use tokio::sync::Notify;
 use tokio::time::sleep;
 use tracing::warn;
 
 /// Connections are closed once the shortage has lasted from one check to the next.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-
-/// Spare memory is tolerated up to this fraction of a capacity, however full that is. This is too
-/// little to get a client evicted from a node that has only just stopped admitting them.
-const SPARE_DIVISOR: usize = 16;
-
-/// The admitted connections of one kind of callers.
-#[derive(Debug, Default)]
-pub(crate) struct Occupants(Mutex<BTreeMap<u64, Arc<Occupant>>>);
-
-/// One admitted connection.
-#[derive(Debug)]
-pub(crate) struct Occupant {
-    /// Increases with every connection.
-    number: u64,
-    pub(crate) from: IpAddr,
-    pub(crate) traffic: Arc<Traffic>,
-    eviction: Notify,
-}
-
-impl Occupant {
-    pub(crate) fn new(from: IpAddr, traffic: &Arc<Traffic>) -> Arc<Self> {
-        static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
-        let number = NEXT_NUMBER.fetch_add(1, Relaxed);
-        Arc::new(Self { number, from, traffic: Arc::clone(traffic), eviction: Notify::new() })
-    }
-
-    /// Completes when the connection must be closed. The cause has already been logged.
-    pub(crate) async fn evicted(&self) {
-        self.eviction.notified().await;
-    }
-
-    fn standing_bytes(&self) -> usize {
-        self.traffic.standing_bytes.load(Relaxed)
-    }
-
-    fn spare_bytes(&self) -> usize {
-        self.traffic.spare_bytes.load(Relaxed)
-    }
-}
-
-impl Occupants {
-    pub(crate) fn add(&self, occupant: &Arc<Occupant>) {
-        self.0.lock().insert(occupant.number, Arc::clone(occupant));
-    }
-
-    pub(crate) fn remove(&self, occupant: &Occupant) {
-        self.0.lock().remove(&occupant.number);
-    }
-
-    fn spare_bytes(&self) -> usize {
-        self.0.lock().values().map(|it| it.spare_bytes()).sum()
-    }
-
-    /// Returns the connections that must be closed for the rest to fit in `capacity`.
-    fn victims(&self, capacity: &Capacity, spare: usize) -> Vec<Arc<Occupant>> {
-        let tolerated = capacity.total() / SPARE_DIVISOR;
-        if spare >= capacity.total() || spare > tolerated && capacity.is_overbooked() {
-            return self.holders_of_spare(spare - tolerated);
-        }
-        match capacity.standing_excess() {
-            0 => Vec::new(),
-            excess => self.holders_of_standing(excess),
-        }
-    }
-
-    /// Returns the fewest connections that hold `excess` bytes of spare memory in total.
-    fn holders_of_spare(&self, mut excess: usize) -> Vec<Arc<Occupant>> {
-        let all = self.0.lock();
-        let mut holders = Vec::from_iter(all.values().map(|it| (it.spare_bytes(), it)));
-        holders.sort_by_key(|(bytes, _)| Reverse(*bytes));
-        let needed = holders.into_iter().take_while(|(bytes, _)| {
-            let is_needed = excess > 0 && *bytes > 0;
-            excess = excess.saturating_sub(*bytes);
-            is_needed
-        });
-        needed.map(|(_, it)| Arc::clone(it)).collect()
-    }
-
-    /// Returns connections that have reserved `excess` bytes in total. Among connections of the same
-    /// size, the newest goes first.
-    fn holders_of_standing(&self, mut excess: usize) -> Vec<Arc<Occupant>> {
-        let all = self.0.lock();
-        let mut by_address = HashMap::<Network, BinaryHeap<_>>::new();
-        for it in all.values() {
-            by_address.entry(it.from.into()).or_default().push((it.standing_bytes(), it.number));
-        }
-        let mut groups = Vec::from_iter(by_address.into_values());
-        let held = groups.iter().map(|group| group.iter().map(|it| it.0).sum::<usize>());
-        let mut largest: BinaryHeap<_> = held.zip(0..).collect();
-        let mut victims = Vec::new();
-        while excess > 0
-            && let Some((held, group)) = largest.pop()
-        {
-            if let Some((bytes, number)) = groups.get_mut::<usize>(group).and_then(BinaryHeap::pop)
-            {
-                excess = excess.saturating_sub(bytes);
-                largest.push((held - bytes, group));
-                victims.extend(all.get(&number).cloned());
-            }
-        }
-        victims
-    }
-}
 
 /// Keeps the memory of idle clients within the clients' share. Never returns.
 pub(crate) async fn run(budgets: Arc<Budgets>, metrics: Arc<Metrics>) {
@@ -149,7 +29,8 @@ pub(crate) async fn run(budgets: Arc<Budgets>, metrics: Arc<Metrics>) {
             }
             for victim in victims {
                 metrics.counted.connections_evicted.inc();
-                let (from, bytes) = (victim.from, victim.standing_bytes() + victim.spare_bytes());
+                let from = victim.from;
+                let bytes = victim.standing_bytes() + victim.spare_bytes();
                 match callers {
                     Callers::Users => {
                         warn!(%from, bytes, "closed client connection: its memory is needed for data and calls; add memory or members");
@@ -158,50 +39,8 @@ pub(crate) async fn run(budgets: Arc<Budgets>, metrics: Arc<Metrics>) {
                         warn!(%from, bytes, "closed client connection: the client has not authenticated, and its memory is needed");
                     }
                 }
-                set.occupants.remove(&victim);
-                victim.eviction.notify_one();
+                set.occupants.evict(&victim);
             }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Adds a connection for each address and size. Returns the positions of those that `choose`
-    /// picks.
-    fn chosen(
-        connections: &[(u8, usize)],
-        choose: impl Fn(&Occupants) -> Vec<Arc<Occupant>>,
-    ) -> Vec<usize> {
-        let occupants = Occupants::default();
-        let numbers = Vec::from_iter(connections.iter().map(|&(address, bytes)| {
-            let traffic = Arc::<Traffic>::default();
-            traffic.standing_bytes.store(bytes, Relaxed);
-            traffic.spare_bytes.store(bytes - 10, Relaxed);
-            let occupant = Occupant::new([10, 0, 0, address].into(), &traffic);
-            occupants.add(&occupant);
-            occupant.number
-        }));
-        choose(&occupants).iter().map(|it| numbers.binary_search(&it.number).unwrap()).collect()
-    }
-
-    const CONNECTIONS: [(u8, usize); 5] = [(1, 10), (1, 30), (1, 10), (1, 10), (2, 25)];
-
-    #[test]
-    fn the_address_that_holds_the_most_loses_its_largest_connections() {
-        for (excess, expected) in
-            [(0, &[][..]), (30, &[1]), (31, &[1, 3]), (41, &[1, 3, 4]), (999, &[1, 3, 4, 2, 0])]
-        {
-            assert_eq!(chosen(&CONNECTIONS, |it| it.holders_of_standing(excess)), expected);
-        }
-    }
-
-    #[test]
-    fn spare_memory_only_costs_the_connections_that_hold_it() {
-        for (excess, expected) in [(0, &[][..]), (20, &[1]), (21, &[1, 4]), (999, &[1, 4])] {
-            assert_eq!(chosen(&CONNECTIONS, |it| it.holders_of_spare(excess)), expected);
         }
     }
 }

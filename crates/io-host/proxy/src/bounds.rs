@@ -26,6 +26,9 @@ pub(crate) const WATCH_BYTES: usize = 8 << 10;
 /// The memory that each connection pays for in advance, so that it can always make a small call.
 pub(crate) const ALLOWANCE_BYTES: usize = 16 << 10;
 
+/// Enough for a keep-alive stream with one renewal in flight, however full the proxy is.
+pub(crate) const LEASE_ALLOWANCE_BYTES: usize = 2 * CALL_BYTES + (4 << 10);
+
 /// The largest request size that a server can be configured to accept. Members enforce their own,
 /// possibly lower, limits.
 pub(crate) const REQUEST_BYTES_MAX: usize = (10 << 20) + (512 << 10);

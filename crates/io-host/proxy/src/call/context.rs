@@ -2,7 +2,7 @@
 //! their metadata.
 
 use super::writers::SharedWriters;
-use crate::bounds::ALLOWANCE_BYTES;
+use crate::bounds::{ALLOWANCE_BYTES, LEASE_ALLOWANCE_BYTES};
 use crate::budget::{self, Account};
 use crate::config::{Config, ConfigError};
 use crate::upstream::cluster::Cluster;
@@ -49,7 +49,7 @@ pub(crate) struct Client {
     pub(crate) shared: Arc<Shared>,
     pub(crate) account: Arc<Account>,
     /// The account for keep-alive streams, which must outlast a burst of other calls.
-    pub(super) leases: Arc<Account>,
+    pub(crate) leases: Arc<Account>,
     /// The session for reads to which the proxy applies the `session` level.
     pub(super) session: SessionState,
     /// Whether the client has taken a lock, or has changed keys with a call that returns no session
@@ -103,7 +103,7 @@ impl Client {
         Self {
             shared: Arc::clone(shared),
             account: budget::account(&shared.memory, address, ALLOWANCE_BYTES),
-            leases: budget::account(&shared.memory, address, ALLOWANCE_BYTES),
+            leases: budget::account(&shared.memory, address, LEASE_ALLOWANCE_BYTES),
             session: SessionState::default(),
             has_left_session: AtomicBool::new(false),
             order: Arc::default(),

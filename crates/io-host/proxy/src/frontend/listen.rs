@@ -277,6 +277,9 @@ impl Frontend {
             biased;
             () = served => {}
             () = revoked => warn!(%from, name, "closed client connection: the certificate has been revoked"),
+            () = stalled(&client.leases) => {
+                warn!(%from, "closed client connection: the client is not reading its lease renewals");
+            }
             () = stalled(&client.account) => {
                 warn!(%from, "closed client connection: the client is not reading its responses");
             }

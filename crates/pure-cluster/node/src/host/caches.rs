@@ -18,14 +18,14 @@ use alloc::vec::Vec;
 use base::limits::{SPARE_BYTES_MAX, WATCH_BACKLOG_BYTES_MAX};
 use base::{GroupId, Time};
 use core::cmp::Reverse;
+use metadata::rebuild::Rebuild;
 
 /// Trims the caches. `other_bytes` is the memory that the lane holds outside the host.
 ///
 /// Called once per heartbeat interval, before the replicas tick, and sooner if the logs grow fast.
 pub(crate) fn trim_caches(host: &mut ReplicaHost, now: Time, other_bytes: u64) {
-    let ReplicaHost { memory, requests, disk, groups, .. } = host;
-    let quarantined =
-        groups.quarantined.limit(quarantine_bytes_max(memory.shares(), memory.total().stored));
+    let quarantined = trim_quarantined(host);
+    let ReplicaHost { memory, requests, disk, .. } = host;
     memory.on_trimmed();
     requests.bytes_max = memory.request_bytes_max();
     let requests = requests.pending().1 as u64;
@@ -36,6 +36,18 @@ pub(crate) fn trim_caches(host: &mut ReplicaHost, now: Time, other_bytes: u64) {
         trim_logs(host, now, base::mutant!(LogsIgnoreMemoryLimit, available / 2, u64::MAX));
     let change_bytes = trim_watch_backlogs(host);
     host.disk.values.limit_cache(available.saturating_sub(log_bytes + change_bytes));
+}
+
+/// Releases a quarantined log that no longer fits, and returns its size otherwise. It is kept during
+/// a rebuild, which may be a recovery that is copying from it.
+fn trim_quarantined(host: &mut ReplicaHost) -> u64 {
+    let rebuild = host.metadata().and_then(|it| it.rebuilds().newest());
+    let bytes_max = if rebuild.is_some_and(Rebuild::can_be_cancelled) {
+        u64::MAX
+    } else {
+        quarantine_bytes_max(host.memory.shares(), host.memory.total().stored)
+    };
+    host.groups.quarantined.limit(bytes_max)
 }
 
 /// Charges each replica for its current usage, under its current keyspace.

@@ -137,33 +137,24 @@ impl MemoryAccount {
     /// Charges for a client's write of `bytes` and returns true, unless it has to wait.
     ///
     /// The window narrows for writes that add data as the data approaches its limit. The writes in
-    /// flight then cannot overshoot the limit, and compactions can keep up with them.
+    /// flight then barely overshoot the limit, and compactions can keep up with them.
     pub(crate) fn maybe_start_write(
         &mut self,
         charge: &mut Charge,
         bytes: u64,
         adds_data: bool,
     ) -> bool {
-        self.maybe_add_write(charge, bytes, self.write_window(adds_data), 1)
-    }
-
-    fn write_window(&self, adds_data: bool) -> u64 {
         let free_data = self.shares.data.filter(|_| adds_data);
         let free_data = free_data.map_or(u64::MAX, |most| most.saturating_sub(self.total.stored));
-        self.shares.writes().min(free_data / 2)
+        self.maybe_add_write(charge, bytes, self.shares.writes().min(free_data / 2), 1)
     }
 
     /// Charges for a client's write to a shard whose window is full of other nodes' writes, and
     /// returns true unless only the reserve is left. Those nodes may have larger windows, and must
     /// not starve this node's clients.
-    pub(crate) fn maybe_start_lone_write(
-        &mut self,
-        charge: &mut Charge,
-        bytes: u64,
-        adds_data: bool,
-    ) -> bool {
+    pub(crate) fn maybe_start_lone_write(&mut self, charge: &mut Charge, bytes: u64) -> bool {
         let fits = charge.usage.in_flight > 0
-            && is_outside_reserve(self.total.in_flight, 2 * self.write_window(adds_data));
+            && is_outside_reserve(self.total.in_flight, 2 * self.shares.writes());
         if fits {
             self.update(
                 charge,
@@ -209,7 +200,8 @@ impl MemoryAccount {
         let limit = 2 * self.shares.writes();
         let free = limit.saturating_sub(self.total.queued);
         // A shard that cannot apply its entries must not stop the other shards of its keyspace.
-        let is_first = charge.usage.queued == 0 && is_outside_reserve(self.total.queued, limit);
+        // The reserve is small, because two stuck keyspaces already leave only a sixteenth.
+        let is_first = charge.usage.queued == 0 && free > limit / 32;
         is_first || is_within_threshold(own.queued, bytes, 3, free)
     }
 
@@ -339,9 +331,10 @@ mod tests {
     fn forwarded_writes_do_not_starve_the_clients_of_the_leader() {
         let mut account = MemoryAccount::new(SHARES);
         let mut charge = Charge::new(GroupId(2));
+        account.update(&mut charge, Usage { stored: 99_000, ..Usage::default() });
         while account.maybe_accept_write(&mut charge, 10) {}
         assert!(!account.maybe_start_write(&mut charge, 10, true));
-        assert!(account.maybe_start_lone_write(&mut charge, 10, true));
+        assert!(account.maybe_start_lone_write(&mut charge, 10));
     }
 
     #[test]
@@ -349,17 +342,28 @@ mod tests {
         let mut account = MemoryAccount::new(SHARES);
         for shard in &mut [Charge::new(GroupId(2)); 500] {
             account.maybe_accept_write(shard, 10);
-            (0..10).for_each(|_| _ = account.maybe_start_lone_write(shard, 10, true));
+            (0..10).for_each(|_| _ = account.maybe_start_lone_write(shard, 10));
             if account.can_accept_entries(shard, 10) {
                 account.on_entries_accepted(shard, 10);
             }
         }
         let mut other = Charge::new(GroupId(900));
-        for _ in 0..10 {
-            assert!(account.maybe_accept_write(&mut other, 10));
+        assert!((0..10).all(|_| account.maybe_accept_write(&mut other, 10)));
+        for _ in 0..4 {
             assert!(account.can_accept_entries(&other, 10));
             account.on_entries_accepted(&mut other, 10);
         }
+    }
+
+    #[test]
+    fn stuck_shards_in_two_keyspaces_do_not_stop_their_siblings() {
+        let mut account = MemoryAccount::new(SHARES);
+        for stuck in &mut [Charge::new(GroupId(2)), Charge::new(GroupId(9))] {
+            while account.can_accept_entries(stuck, 10) {
+                account.on_entries_accepted(stuck, 10);
+            }
+        }
+        assert!(account.can_accept_entries(&Charge::new(GroupId(2)), 10));
     }
 
     #[test]

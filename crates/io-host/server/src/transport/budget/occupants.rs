@@ -82,8 +82,10 @@ impl Occupants {
     pub(super) fn victims(&self, capacity: &Capacity, spare: usize) -> Vec<Arc<Occupant>> {
         let tolerated = capacity.total() / SPARE_DIVISOR;
         if spare >= capacity.total() || spare > tolerated && capacity.is_overbooked() {
-            // Free it in steps, since closing a few connections may already be enough.
-            return self.holders_of_spare((spare - tolerated).min(spare / 8));
+            // Free it in steps, since closing a few connections may already be enough. What
+            // exceeds the capacity is not deducted from it, so that must go at once.
+            let step = (spare / 8).max(spare.saturating_sub(capacity.total()));
+            return self.holders_of_spare((spare - tolerated).min(step));
         }
         match capacity.standing_excess() {
             0 => Vec::new(),

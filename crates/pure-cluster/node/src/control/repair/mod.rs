@@ -28,7 +28,7 @@ use crate::control::eligibility::Eligibility;
 use crate::event::{Action, Halt, Joining, Member, Note, ReplacementObstacle};
 use crate::host::ReplicaHost;
 use crate::host::groups::Groups;
-use crate::host::groups::survivor::QuarantinedLogs;
+use crate::host::groups::quarantined::QuarantinedLogs;
 use crate::host::network::Network;
 use crate::job::JobKind;
 use crate::peer::wire::PeerMessage;

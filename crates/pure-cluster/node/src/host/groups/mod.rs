@@ -10,6 +10,7 @@
 //!
 //! The `survivor` module selects the log to use when recovering a shard that has lost its quorum.
 
+pub(crate) mod quarantined;
 pub(crate) mod survivor;
 
 use crate::event::Served;
@@ -28,7 +29,7 @@ use metadata::keyspace::Keyspace;
 use metadata::state::Metadata;
 use metadata::users::Users;
 use model::machine::rebuild::RebuildState;
-use survivor::QuarantinedLogs;
+use quarantined::QuarantinedLogs;
 
 /// The replicas of a lane.
 #[derive(Debug, Default)]

@@ -20,7 +20,7 @@ use crate::disk::restore::Restored;
 use crate::disk::stable::readable::{ReadableLog, readable_logs};
 use crate::disk::stable::{EntryFault, base_of, with_log};
 use crate::event::Peer;
-use crate::host::groups::survivor::QuarantinedLogs;
+use crate::host::groups::quarantined::QuarantinedLogs;
 use crate::replica::log::state::{LogState, RetainedVote};
 use crate::state::describe_group;
 use alloc::collections::{BTreeMap, BTreeSet};

@@ -83,7 +83,7 @@ impl Replica {
         let bytes = growth.max((ENTRY_COST + bytes) as u64);
         let fits = turn.memory.maybe_start_write(&mut self.log.charge, bytes, growth > 0)
             || !self.writes.pending.any_sent()
-                && turn.memory.maybe_start_lone_write(&mut self.log.charge, bytes, growth > 0);
+                && turn.memory.maybe_start_lone_write(&mut self.log.charge, bytes);
         if !fits {
             self.log.on_queue_full(turn);
         }

@@ -59,14 +59,7 @@ pub(in crate::command) async fn run(
     let old = status.keyspace(name).ok_or_else(|| unknown(name))?;
     check_settled(status, old)?;
     check_unresponsive(status, old)?;
-    if let Some(member) = member_with_unread_log(status, old) {
-        let name = status.name(member);
-        return Err(Failure::error(format!(
-            "nothing was changed: the quarantined log of {name} may hold the newest writes, but \
-             does not fit in its memory\n  \
-             try: restart {name} with more memory, or stop it to recover without its data"
-        )));
-    }
+    check_logs_are_read(status, old)?;
     let saved =
         args.from.as_ref().map(|path| find(path, &args.decryption, name, name)).transpose()?;
     let header = context.client.send(MemberListRequest::default()).await?.header;
@@ -125,6 +118,17 @@ pub(in crate::command) async fn run(
     let outcome = execute(order, status, context).await;
     report_removal(&missing, status, context).await;
     outcome
+}
+
+/// Fails if a member may have newer entries of a lost shard than it can report.
+fn check_logs_are_read(status: &ClusterStatus, keyspace: &Keyspace) -> Result<(), Failure> {
+    let Some(member) = member_with_unread_log(status, keyspace) else { return Ok(()) };
+    let name = status.name(member);
+    Err(Failure::error(format!(
+        "nothing was changed: the quarantined log of {name} may hold the newest writes, but does \
+         not fit in its memory\n  \
+         try: restart {name} with more memory, or stop it to recover without its data"
+    )))
 }
 
 /// Returns the plan, and the IDs of the members that it removes.

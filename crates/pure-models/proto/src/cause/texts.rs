@@ -15,6 +15,7 @@ const fn texts(by_code: Cause) -> &'static [(&'static str, Cause)] {
             ("No cluster leader", Cause::NoLeader),
             ("etcdserver: unhealthy cluster", Cause::Rejected),
             ("etcdserver: member cannot confirm permissions", Cause::Declined),
+            ("etcdserver: too many connections*", Cause::Declined),
             ("trimaran: not done:*", Cause::Declined),
             ("trimaran: consistency not met*", Cause::ConsistencyNotMet),
             ("trimaran: a value cannot be read*", Cause::ValueUnreadable),

@@ -20,6 +20,11 @@ use base::GroupId;
 use base::limits::{ENTRY_BYTES_MAX, REQUEST_BYTES_IN_FLIGHT_MAX, WATCH_BATCH_BYTES_MAX};
 use base::memory::MemoryShares;
 
+/// The smallest limit for buffered changes. It fits a batch of events, and a change whose value and
+/// previous value both have the largest default size. A single write could otherwise force a watch
+/// that is up to date to read from history.
+const CHANGE_BYTES_MIN: u64 = WATCH_BATCH_BYTES_MAX + (3 << 20);
+
 /// The memory that the entries of a quarantined log may use on any node, in bytes.
 const QUARANTINE_BYTES_MIN: u64 = 1 << 20;
 
@@ -257,10 +262,8 @@ impl MemoryAccount {
 
     /// Returns the limit for each of the four kinds of buffered changes: those of local watches, of
     /// relays, of ordered connections, and the events that those connections have not sent yet.
-    /// It always fits one batch of events.
     pub(crate) fn change_bytes_max(&self) -> u64 {
-        (self.shares.reads() / 6 + self.shares.loan(self.total.stored) / 8)
-            .max(WATCH_BATCH_BYTES_MAX)
+        (self.shares.reads() / 6 + self.shares.loan(self.total.stored) / 8).max(CHANGE_BYTES_MIN)
     }
 
     /// Returns the memory for the caches, given that the lane also holds `other_bytes` outside its

@@ -22,6 +22,8 @@ pub(crate) struct TransitMemory(Arc<AtomicUsize>);
 pub(crate) struct TransitBudget {
     pub(crate) memory: TransitMemory,
     pub(crate) bytes_max: usize,
+    /// The amount by which a response may exceed `bytes_max` if no other is in transit.
+    pub(crate) lone_extra_bytes: usize,
 }
 
 /// Memory that counts as used until this is dropped.
@@ -63,7 +65,7 @@ impl TransitMemory {
 impl TransitBudget {
     /// Returns the limit for a response if no other is in transit.
     pub(crate) fn lone_bytes_max(&self) -> usize {
-        self.bytes_max.max(LONE_BYTES_MIN)
+        self.bytes_max.saturating_add(self.lone_extra_bytes).max(LONE_BYTES_MIN)
     }
 
     pub(crate) fn reserve(&self, bytes: usize) -> Result<Reservation, Shortage> {
@@ -126,7 +128,7 @@ mod tests {
     use super::*;
 
     fn budget(bytes_max: usize) -> TransitBudget {
-        TransitBudget { memory: TransitMemory::default(), bytes_max }
+        TransitBudget { memory: TransitMemory::default(), bytes_max, lone_extra_bytes: 0 }
     }
 
     #[test]

@@ -207,7 +207,11 @@ impl RemoteCalls {
 
     /// Returns the memory that a response to this kind of call can currently use.
     pub(crate) fn budget(&self, host: &ReplicaHost, kind: CallKind) -> TransitBudget {
-        TransitBudget { memory: self.memory.clone(), bytes_max: parts::bytes_max(host, kind) }
+        TransitBudget {
+            memory: self.memory.clone(),
+            bytes_max: parts::bytes_max(host, kind),
+            lone_extra_bytes: parts::lone_extra_bytes(host),
+        }
     }
 
     /// Admits a request and forwards it to a node that holds `group`.

@@ -62,6 +62,12 @@ pub(super) fn bytes_max(host: &ReplicaHost, kind: CallKind) -> usize {
     usize::try_from(unused.saturating_add(own - kept_for_writes)).unwrap_or(usize::MAX)
 }
 
+/// Returns the additional memory for a response that is alone in transit. Decoding copies it, and
+/// that copy is the client's response, so it comes from the memory that is lent to clients.
+pub(super) fn lone_extra_bytes(host: &ReplicaHost) -> usize {
+    usize::try_from(host.memory.shares().loan(host.memory.total().stored)).unwrap_or(usize::MAX)
+}
+
 pub(super) fn request_part(net: &mut Network, call: PeerCall, group: GroupId, part: PartId) {
     let message = PeerMessage::ResponsePartRequest { call_id: call.id, part };
     net.send_about(group, call.peer, message);
@@ -80,7 +86,7 @@ mod tests {
     const CALL: PeerCall = PeerCall { peer: NodeId(1), id: CallId { process: 7, number: 1 } };
 
     fn budget(bytes_max: usize) -> TransitBudget {
-        TransitBudget { memory: TransitMemory::default(), bytes_max }
+        TransitBudget { memory: TransitMemory::default(), bytes_max, lone_extra_bytes: 0 }
     }
 
     #[test]

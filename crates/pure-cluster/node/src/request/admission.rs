@@ -29,7 +29,7 @@ use metadata::users::Caller;
 use model::{RequestError, Unavailable, UnknownOutcome};
 
 /// The maximum size of a request that may use the last of the memory for requests, in bytes.
-const SMALL_BYTES_MAX: usize = 16 << 10;
+pub(crate) const SMALL_BYTES_MAX: usize = 16 << 10;
 
 /// A response that is ready to send.
 #[derive(Clone, Debug)]

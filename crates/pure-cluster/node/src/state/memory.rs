@@ -15,6 +15,7 @@
 //! The totals are updated in each turn, for the replicas that were active in it. They are recounted
 //! on every tick, which also removes the charges of replicas that no longer exist.
 
+use crate::request::admission::SMALL_BYTES_MAX;
 use alloc::collections::{BTreeMap, BTreeSet};
 use base::GroupId;
 use base::limits::{ENTRY_BYTES_MAX, REQUEST_BYTES_IN_FLIGHT_MAX, WATCH_BATCH_BYTES_MAX};
@@ -22,7 +23,7 @@ use base::memory::MemoryShares;
 
 /// The smallest limit for buffered changes. It fits a batch of events, and a change whose value and
 /// previous value both have the largest default size. A single write could otherwise force a watch
-/// that is up to date to read from history.
+/// that is up to date to read from history, even if no other shard is buffering changes.
 const CHANGE_BYTES_MIN: u64 = WATCH_BATCH_BYTES_MAX + (3 << 20);
 
 /// The memory that the entries of a quarantined log may use on any node, in bytes.
@@ -158,7 +159,8 @@ impl MemoryAccount {
     /// returns true unless only the reserve is left. Those nodes may have larger windows, and must
     /// not starve this node's clients.
     pub(crate) fn maybe_start_lone_write(&mut self, charge: &mut Charge, bytes: u64) -> bool {
-        let fits = charge.usage.in_flight > 0
+        // A small write to an idle shard qualifies too, since a sibling may have filled the window.
+        let fits = (charge.usage.in_flight > 0 || bytes <= SMALL_BYTES_MAX as u64)
             && is_outside_reserve(self.total.in_flight, 2 * self.shares.writes());
         if fits {
             self.update(
@@ -338,6 +340,7 @@ mod tests {
         while account.maybe_accept_write(&mut charge, 10) {}
         assert!(!account.maybe_start_write(&mut charge, 10, true));
         assert!(account.maybe_start_lone_write(&mut charge, 10));
+        assert!(account.maybe_start_lone_write(&mut Charge::new(GroupId(2)), 10), "an idle shard");
     }
 
     #[test]

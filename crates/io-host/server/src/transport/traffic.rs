@@ -18,6 +18,8 @@ pub(crate) struct Traffic {
     pacer: ReadPacer,
     /// The memory that the connection, its streams and its watches hold while it is idle.
     pub(crate) standing_bytes: Arc<AtomicUsize>,
+    /// The memory that its keep-alive streams hold in addition.
+    pub(crate) lease_bytes: Arc<AtomicUsize>,
     /// The memory that the connection holds without having reserved it. See
     /// [`occupants`](super::budget::occupants).
     pub(crate) spare_bytes: Arc<AtomicUsize>,
@@ -34,6 +36,7 @@ impl Traffic {
     pub(crate) fn of_gateway(&self) -> Self {
         Self {
             standing_bytes: Arc::clone(&self.standing_bytes),
+            lease_bytes: Arc::clone(&self.lease_bytes),
             spare_bytes: Arc::clone(&self.spare_bytes),
             ..Self::default()
         }

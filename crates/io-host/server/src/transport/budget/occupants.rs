@@ -2,7 +2,8 @@
 //!
 //! Calls and responses give their memory back within seconds, but connections and watches never do.
 //! The address that holds the most loses its largest connection first. Its clients then reconnect,
-//! to this member if there is room or to another one.
+//! to this member if there is room or to another one. Connections that renew leases go last, because
+//! their clients would lose those leases if there were no room.
 //!
 //! A connection can also hold *spare* memory that it has never reserved: the HTTP/2 library's tables
 //! keep the size of the largest burst of calls, and only closing the connection frees them. Spare
@@ -51,7 +52,11 @@ impl Occupant {
     }
 
     pub(super) fn standing_bytes(&self) -> usize {
-        self.traffic.standing_bytes.load(Relaxed)
+        self.traffic.standing_bytes.load(Relaxed) + self.traffic.lease_bytes.load(Relaxed)
+    }
+
+    fn renews_leases(&self) -> bool {
+        self.traffic.lease_bytes.load(Relaxed) > 0
     }
 
     pub(super) fn spare_bytes(&self) -> usize {
@@ -85,7 +90,12 @@ impl Occupants {
             // Free it in steps, since closing a few connections may already be enough. What
             // exceeds the capacity is not deducted from it, so that must go at once.
             let step = (spare / 8).max(spare.saturating_sub(capacity.total()));
-            return self.holders_of_spare((spare - tolerated).min(step));
+            let is_urgent = spare >= capacity.total();
+            let may_close = |it: &Occupant| is_urgent || !it.renews_leases();
+            let victims = self.holders_of_spare((spare - tolerated).min(step), may_close);
+            if !victims.is_empty() {
+                return victims;
+            }
         }
         match capacity.standing_excess() {
             0 => Vec::new(),
@@ -94,9 +104,15 @@ impl Occupants {
     }
 
     /// Returns the fewest connections that hold `excess` bytes of spare memory in total.
-    fn holders_of_spare(&self, mut excess: usize) -> Vec<Arc<Occupant>> {
+    fn holders_of_spare(
+        &self,
+        mut excess: usize,
+        may_close: impl Fn(&Occupant) -> bool,
+    ) -> Vec<Arc<Occupant>> {
         let all = self.0.lock();
-        let mut holders = Vec::from_iter(all.values().map(|it| (it.spare_bytes(), it)));
+        let mut holders = Vec::from_iter(
+            all.values().filter(|it| may_close(it)).map(|it| (it.spare_bytes(), it)),
+        );
         holders.sort_by_key(|(bytes, _)| Reverse(*bytes));
         let needed = holders.into_iter().take_while(|(bytes, _)| {
             let is_needed = excess > 0 && *bytes > 0;
@@ -106,22 +122,25 @@ impl Occupants {
         needed.map(|(_, it)| Arc::clone(it)).collect()
     }
 
-    /// Returns connections that have reserved `excess` bytes in total. Among connections of the same
-    /// size, the newest goes first.
+    /// Returns connections that have reserved `excess` bytes in total. Among connections of a similar
+    /// size, the newest goes first, so that a flood of one kind does not displace established ones.
     fn holders_of_standing(&self, mut excess: usize) -> Vec<Arc<Occupant>> {
         let all = self.0.lock();
         let mut by_address = HashMap::<Network, BinaryHeap<_>>::new();
         for it in all.values() {
-            by_address.entry(it.from.into()).or_default().push((it.standing_bytes(), it.number));
+            let bytes = it.standing_bytes();
+            let rank = (!it.renews_leases(), bytes.checked_ilog2(), it.number);
+            by_address.entry(it.from.into()).or_default().push((rank, bytes));
         }
         let mut groups = Vec::from_iter(by_address.into_values());
-        let held = groups.iter().map(|group| group.iter().map(|it| it.0).sum::<usize>());
+        let held = groups.iter().map(|group| group.iter().map(|it| it.1).sum::<usize>());
         let mut largest: BinaryHeap<_> = held.zip(0..).collect();
         let mut victims = Vec::new();
         while excess > 0
             && let Some((held, group)) = largest.pop()
         {
-            if let Some((bytes, number)) = groups.get_mut::<usize>(group).and_then(BinaryHeap::pop)
+            if let Some(((.., number), bytes)) =
+                groups.get_mut::<usize>(group).and_then(BinaryHeap::pop)
             {
                 excess = excess.saturating_sub(bytes);
                 largest.push((held - bytes, group));
@@ -166,9 +185,19 @@ mod tests {
     }
 
     #[test]
+    fn established_connections_and_lease_holders_outlast_a_flood_of_slightly_smaller_ones() {
+        let connections = [(1, 39), (1, 37), (1, 37), (1, 200)];
+        let victims = chosen(&connections, |occupants| {
+            occupants.0.lock().values().last().unwrap().traffic.lease_bytes.store(9, Relaxed);
+            occupants.holders_of_standing(999)
+        });
+        assert_eq!(victims, [2, 1, 0, 3]);
+    }
+
+    #[test]
     fn spare_memory_only_costs_the_connections_that_hold_it() {
         for (excess, expected) in [(0, &[][..]), (20, &[1]), (21, &[1, 4]), (999, &[1, 4])] {
-            assert_eq!(chosen(&CONNECTIONS, |it| it.holders_of_spare(excess)), expected);
+            assert_eq!(chosen(&CONNECTIONS, |it| it.holders_of_spare(excess, |_| true)), expected);
         }
     }
 }

@@ -109,7 +109,7 @@ impl Budgets {
             callers,
             calls: pool(&set.calls, CALLS_ALLOWANCE),
             streams: pool(&set.streams, STREAMS_ALLOWANCE),
-            leases: pool(&set.leases, 0),
+            leases: Pool::new(set.leases.open(holder.clone(), from, Some(&traffic.lease_bytes)), 0),
             watches: pool(&set.watches, WATCHES_ALLOWANCE),
             events: pool(&set.events, EVENTS_ALLOWANCE),
             output: pool(&set.output, OUTPUT_ALLOWANCE),

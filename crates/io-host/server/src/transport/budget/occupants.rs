@@ -25,6 +25,9 @@ use tokio::sync::Notify;
 /// little to get a client evicted from a node that has only just stopped admitting them.
 const SPARE_DIVISOR: usize = 16;
 
+/// The spare memory that a connection that renews leases may keep at the expense of idle clients.
+const LEASE_SPARE_BYTES: usize = 128 << 10;
+
 /// The admitted connections of one kind of callers.
 #[derive(Debug, Default)]
 pub(crate) struct Occupants(Mutex<BTreeMap<u64, Arc<Occupant>>>);
@@ -91,7 +94,9 @@ impl Occupants {
             // exceeds the capacity is not deducted from it, so that must go at once.
             let step = (spare / 8).max(spare.saturating_sub(capacity.total()));
             let is_urgent = spare >= capacity.total();
-            let may_close = |it: &Occupant| is_urgent || !it.renews_leases();
+            let may_close = |it: &Occupant| {
+                is_urgent || !it.renews_leases() || it.spare_bytes() > LEASE_SPARE_BYTES
+            };
             let victims = self.holders_of_spare((spare - tolerated).min(step), may_close);
             if !victims.is_empty() {
                 return victims;
@@ -122,33 +127,43 @@ impl Occupants {
         needed.map(|(_, it)| Arc::clone(it)).collect()
     }
 
-    /// Returns connections that have reserved `excess` bytes in total. Among connections of a similar
-    /// size, the newest goes first, so that a flood of one kind does not displace established ones.
+    /// Returns connections that have reserved `excess` bytes in total.
     fn holders_of_standing(&self, mut excess: usize) -> Vec<Arc<Occupant>> {
         let all = self.0.lock();
-        let mut by_address = HashMap::<Network, BinaryHeap<_>>::new();
-        for it in all.values() {
-            let bytes = it.standing_bytes();
-            let rank = (!it.renews_leases(), bytes.checked_ilog2(), it.number);
-            by_address.entry(it.from.into()).or_default().push((rank, bytes));
-        }
-        let mut groups = Vec::from_iter(by_address.into_values());
-        let held = groups.iter().map(|group| group.iter().map(|it| it.1).sum::<usize>());
-        let mut largest: BinaryHeap<_> = held.zip(0..).collect();
-        let mut victims = Vec::new();
-        while excess > 0
-            && let Some((held, group)) = largest.pop()
-        {
-            if let Some(((.., number), bytes)) =
-                groups.get_mut::<usize>(group).and_then(BinaryHeap::pop)
-            {
-                excess = excess.saturating_sub(bytes);
-                largest.push((held - bytes, group));
-                victims.extend(all.get(&number).cloned());
-            }
-        }
-        victims
+        let (renewing, others) = all.values().partition(|it| it.renews_leases());
+        let numbers = [others, renewing].map(|among| choose_fairly(among, &mut excess)).concat();
+        numbers.iter().filter_map(|number| all.get(number).cloned()).collect()
     }
+}
+
+/// Returns the numbers of the connections to close, and deducts their memory from `excess`.
+///
+/// Sizes only count by their power of two, and then the newest goes first. A flood of slightly
+/// smaller connections would otherwise displace the established ones.
+fn choose_fairly(among: Vec<&Arc<Occupant>>, excess: &mut usize) -> Vec<u64> {
+    let mut by_address = HashMap::<Network, BinaryHeap<_>>::new();
+    for it in among {
+        let bytes = it.standing_bytes();
+        by_address.entry(it.from.into()).or_default().push((
+            bytes.checked_ilog2(),
+            it.number,
+            bytes,
+        ));
+    }
+    let mut groups = Vec::from_iter(by_address.into_values());
+    let held = groups.iter().map(|group| group.iter().map(|it| it.2).sum::<usize>());
+    let mut largest: BinaryHeap<_> = held.zip(0..).collect();
+    let mut victims = Vec::new();
+    while *excess > 0
+        && let Some((held, group)) = largest.pop()
+    {
+        if let Some((_, number, bytes)) = groups.get_mut::<usize>(group).and_then(BinaryHeap::pop) {
+            *excess = excess.saturating_sub(bytes);
+            largest.push((held - bytes, group));
+            victims.push(number);
+        }
+    }
+    victims
 }
 
 #[cfg(test)]
@@ -186,7 +201,7 @@ mod tests {
 
     #[test]
     fn established_connections_and_lease_holders_outlast_a_flood_of_slightly_smaller_ones() {
-        let connections = [(1, 39), (1, 37), (1, 37), (1, 200)];
+        let connections = [(1, 39), (1, 37), (1, 37), (2, 200)];
         let victims = chosen(&connections, |occupants| {
             occupants.0.lock().values().last().unwrap().traffic.lease_bytes.store(9, Relaxed);
             occupants.holders_of_standing(999)

@@ -4,8 +4,8 @@ use super::pages::Pages;
 use crate::agent::HostAgent;
 use crate::bounds::{
     ALLOWANCE_BYTES, BACKLOG_BYTES_MAX, CALL_BYTES, CONNECTION_BYTES, HANDSHAKE_TIMEOUT,
-    HEADER_LIST_BYTES_MAX, REQUEST_BYTES_MAX, STALLED_BYTES_MAX, TLS_BYTES, TRANSFER_TIMEOUT,
-    WINDOWS,
+    HEADER_LIST_BYTES_MAX, LEASE_ALLOWANCE_BYTES, REQUEST_BYTES_MAX, STALLED_BYTES_MAX, TLS_BYTES,
+    TRANSFER_TIMEOUT, WINDOWS,
 };
 use crate::budget::{self, Account, TOO_MANY_CONNECTIONS};
 use crate::call::context::{Client, Shared};
@@ -211,7 +211,10 @@ impl Frontend {
             return warn!(%from, "rejected client connection: too many connections; raise the open file limit");
         };
         let tls_bytes = if self.security.is_some() { TLS_BYTES } else { 0 };
-        let memory = self.reserve(from, CONNECTION_BYTES + ALLOWANCE_BYTES + tls_bytes);
+        // An agent only serves the Consul API, which has no keep-alive streams.
+        let lease_bytes = if self.agent.is_some() { 0 } else { LEASE_ALLOWANCE_BYTES };
+        let memory =
+            self.reserve(from, CONNECTION_BYTES + ALLOWANCE_BYTES + lease_bytes + tls_bytes);
         // The future is large, so it is only allocated once the connection is served.
         let serve = async |admission| Box::pin(self.serve(socket, from, admission, closing)).await;
         if memory.is_some() {

@@ -26,7 +26,7 @@ use tokio::sync::Notify;
 const SPARE_DIVISOR: usize = 16;
 
 /// The spare memory that a connection that renews leases may keep at the expense of idle clients.
-const LEASE_SPARE_BYTES: usize = 128 << 10;
+const LEASE_SPARE_BYTES_MAX: usize = 128 << 10;
 
 /// The admitted connections of one kind of callers.
 #[derive(Debug, Default)]
@@ -95,7 +95,7 @@ impl Occupants {
             let step = (spare / 8).max(spare.saturating_sub(capacity.total()));
             let is_urgent = spare >= capacity.total();
             let may_close = |it: &Occupant| {
-                is_urgent || !it.renews_leases() || it.spare_bytes() > LEASE_SPARE_BYTES
+                is_urgent || !it.renews_leases() || it.spare_bytes() > LEASE_SPARE_BYTES_MAX
             };
             let victims = self.holders_of_spare((spare - tolerated).min(step), may_close);
             if !victims.is_empty() {

@@ -2,13 +2,13 @@
 //!
 //! Calls and responses give their memory back within seconds, but connections and watches never do.
 //! The address that holds the most loses its largest connection first. Its clients then reconnect,
-//! to this member if there is room or to another one. Connections that renew leases go last, because
-//! their clients would lose those leases if there were no room.
+//! to this member if there is room or to another one. Small connections that renew leases go last,
+//! because their clients would lose those leases if there were no room.
 //!
 //! A connection can also hold *spare* memory that it has never reserved: the HTTP/2 library's tables
 //! keep the size of the largest burst of calls, and only closing the connection frees them. Spare
 //! memory is taken off the share. If there is much of it, the connections that hold it are closed
-//! before any other.
+//! first, except those that renew leases and hold only a little.
 
 use crate::transport::traffic::Traffic;
 use ingress::budget::Capacity;
@@ -27,6 +27,10 @@ const SPARE_DIVISOR: usize = 16;
 
 /// The spare memory that a connection that renews leases may keep at the expense of idle clients.
 const LEASE_SPARE_BYTES_MAX: usize = 128 << 10;
+
+/// The size up to which a connection that renews leases is closed last. One keep-alive stream could
+/// otherwise protect any number of watches at the expense of other clients.
+const LEASE_STANDING_BYTES_MAX: usize = 1 << 20;
 
 /// The admitted connections of one kind of callers.
 #[derive(Debug, Default)]
@@ -130,7 +134,9 @@ impl Occupants {
     /// Returns connections that have reserved `excess` bytes in total.
     fn holders_of_standing(&self, mut excess: usize) -> Vec<Arc<Occupant>> {
         let all = self.0.lock();
-        let (renewing, others) = all.values().partition(|it| it.renews_leases());
+        let (renewing, others) = all
+            .values()
+            .partition(|it| it.renews_leases() && it.standing_bytes() <= LEASE_STANDING_BYTES_MAX);
         let numbers = [others, renewing].map(|among| choose_fairly(among, &mut excess)).concat();
         numbers.iter().filter_map(|number| all.get(number).cloned()).collect()
     }
@@ -207,6 +213,15 @@ mod tests {
             occupants.holders_of_standing(999)
         });
         assert_eq!(victims, [2, 1, 0, 3]);
+    }
+
+    #[test]
+    fn a_keep_alive_stream_does_not_protect_a_large_connection() {
+        let victims = chosen(&[(1, 40), (2, 2 << 20)], |occupants| {
+            occupants.0.lock().values().last().unwrap().traffic.lease_bytes.store(9, Relaxed);
+            occupants.holders_of_standing(1)
+        });
+        assert_eq!(victims, [1]);
     }
 
     #[test]

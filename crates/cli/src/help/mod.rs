@@ -15,6 +15,7 @@ use clap::{Arg, ArgMatches, Args, Command, Parser, Subcommand};
 use flags::value;
 use std::ffi::{OsStr, OsString};
 use std::fmt::Write;
+use std::sync::LazyLock;
 
 const PROGRAM: &str = "trimaran";
 const EXAMPLES: &str = include_str!("examples.txt");
@@ -243,7 +244,8 @@ fn hide_client_options(root: Command) -> Command {
 /// such as `trimaran member add`. `note` is printed before the examples of each subcommand.
 fn with_examples(mut command: Command, path: &str, note: &str) -> Command {
     let mut text = String::from(if path == PROGRAM { "" } else { note });
-    let own = examples().filter(|(arguments, _)| is_example_of(path, arguments));
+    let name = path.split_once(' ').map(|(_, name)| name);
+    let own = examples().filter(|(arguments, _)| is_example_of(name, arguments));
     for (number, (arguments, comment)) in own.enumerate() {
         let heading = if number == 0 { "Examples:" } else { "" };
         let arguments = arguments.replace(" \\ ", " \\\n    ");
@@ -272,11 +274,15 @@ fn with_examples(mut command: Command, path: &str, note: &str) -> Command {
 
 /// Returns the arguments and description of each example.
 fn examples() -> impl Iterator<Item = (&'static str, &'static str)> {
-    EXAMPLES.lines().filter_map(|line| line.split_once(" # "))
+    // Every invocation looks up the examples of every command, so only split them once.
+    static ALL: LazyLock<Vec<(&str, &str)>> =
+        LazyLock::new(|| EXAMPLES.lines().filter_map(|line| line.split_once(" # ")).collect());
+    ALL.iter().copied()
 }
 
-fn is_example_of(path: &str, arguments: &str) -> bool {
-    let Some((_, name)) = path.split_once(' ') else { return FIRST_STEPS.contains(&arguments) };
+/// Returns true if an example belongs to the subcommand `name`, or to the program itself for `None`.
+fn is_example_of(name: Option<&str>, arguments: &str) -> bool {
+    let Some(name) = name else { return FIRST_STEPS.contains(&arguments) };
     arguments.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
 }
 

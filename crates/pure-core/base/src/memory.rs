@@ -89,6 +89,13 @@ impl MemoryShares {
         self.working / 8 + self.loan(stored)
     }
 
+    /// Returns the memory beyond the limit for data that is kept for the keyspaces that did not fill
+    /// the node. It comes out of the share for the process.
+    #[must_use]
+    pub fn data_reserve(self) -> u64 {
+        self.data.map_or(0, |most| (most / 8).min(self.working / 16))
+    }
+
     /// Returns the unused part of the share for data, on a node that holds `stored` bytes of it.
     #[must_use]
     pub fn loan(self, stored: u64) -> u64 {

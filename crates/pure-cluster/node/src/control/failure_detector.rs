@@ -179,7 +179,7 @@ impl FailureDetector {
         }
         self.redial.on_heartbeat(now, from, hears);
         host.disk.space.on_heartbeat(from, disk.full);
-        host.quotas.on_heartbeat(from, node.memory);
+        host.quotas.pressure.on_heartbeat(from, node.memory);
         host.disk.stall.on_heartbeat(from, disk.stalled);
         for (group, activity, heartbeat) in groups {
             if group == GroupId::METADATA

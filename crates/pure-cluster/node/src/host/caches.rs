@@ -13,7 +13,7 @@
 
 use super::ReplicaHost;
 use crate::replica::Replica;
-use crate::state::memory::{Charge, quarantine_bytes_max};
+use crate::state::memory::quarantine_bytes_max;
 use alloc::vec::Vec;
 use base::limits::{SPARE_BYTES_MAX, WATCH_BACKLOG_BYTES_MAX};
 use base::{GroupId, Time};
@@ -54,7 +54,7 @@ fn trim_quarantined(host: &mut ReplicaHost) -> u64 {
 pub(crate) fn recount(ReplicaHost { memory, groups, budget, .. }: &mut ReplicaHost) {
     memory.clear();
     for replica in groups.all_untouched() {
-        replica.log.charge = Charge::new(budget.first_group(replica.log.sender.group));
+        replica.log.charge = memory.open(budget.first_group(replica.log.sender.group));
         replica.update_charge(memory);
     }
 }

@@ -18,6 +18,7 @@ pub(crate) mod groups;
 pub(crate) mod leaders;
 mod load;
 pub(crate) mod network;
+pub(crate) mod pressure;
 pub(crate) mod quota;
 pub(crate) mod space;
 pub(crate) mod status;
@@ -285,7 +286,7 @@ impl ReplicaHost {
             hears: self.net.links.hears(now, to),
             monitors: self.net.links.monitors(to),
             disk: self.disk.health(),
-            memory: self.quotas.health(&self.memory),
+            memory: self.quotas.pressure.health(&self.memory),
             leads_default: default.map(|log| DefaultLead {
                 term: log.term(),
                 includes: log.participants().contains(&to),
@@ -298,6 +299,9 @@ impl ReplicaHost {
         // not report any.
         if let Some(headroom) = self.disk.headroom(self.own.me) {
             self.net.send(to, PeerMessage::Headroom(headroom));
+        }
+        if let Some(keyspaces) = self.quotas.pressure.exceptions(&self.memory) {
+            self.net.send(to, PeerMessage::KeyspaceMemory { keyspaces });
         }
         self.net.send(to, PeerMessage::Heartbeat { node, groups });
         if self.start_status.start > 0 {
@@ -360,9 +364,9 @@ impl ReplicaHost {
     /// this node knows.
     pub(crate) fn has_space(&self, node: NodeId) -> bool {
         let is_memory_full = if node == self.own.me {
-            self.quotas.health(&self.memory).is_full
+            self.quotas.pressure.health(&self.memory).is_full
         } else {
-            self.quotas.is_full(node)
+            self.quotas.pressure.is_full(node)
         };
         !self.disk.is_full(node) && !is_memory_full && !self.disk.stall.has(self.own.me, node)
     }

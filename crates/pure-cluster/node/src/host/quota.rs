@@ -1,18 +1,10 @@
 //! Computes the space limits of each shard, from its share of the keyspace quota and the memory of
 //! the nodes that hold it. [`model::quota`] enforces these limits.
-//!
-//! Every replica must apply every committed entry. A follower that is low on memory cannot reject
-//! an entry, and would run out of memory instead. Writes must therefore be rejected before they are
-//! proposed. Nodes report memory shortages in their heartbeats, and a shard stops growing as soon
-//! as any of its holders reaches its limit.
-//!
-//! Only what stays in memory counts towards that limit. Writes in flight and values that are waiting
-//! for a checkpoint only slow down their own keyspace (see [`crate::state::memory`]).
 
 use super::groups::Groups;
+use super::pressure::{History, MemoryPressure};
 use crate::disk::space::DiskSpace;
 use crate::event::{Action, Note};
-use crate::peer::heartbeat::MemoryHealth;
 use crate::replica::Replica;
 use crate::state::memory::MemoryAccount;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -20,7 +12,7 @@ use alloc::vec::Vec;
 use any_model::{ServiceKind, State};
 use base::limits::{CHECKPOINT_BYTES, STATE_BYTES_MAX};
 use base::{GroupId, NodeId};
-use model::quota::{Shortage, Space, excess_history, is_history_worth_freeing};
+use model::quota::{Shortage, Space, is_history_worth_freeing};
 use model::{Summary, Version};
 
 /// The space limits that a node was configured with.
@@ -38,13 +30,7 @@ pub(crate) struct SpaceLimits {
 #[derive(Debug, Default)]
 pub(crate) struct Quotas {
     limits: SpaceLimits,
-    /// The history that compactions were about to free at the last tick, in bytes.
-    excess_history: u64,
-    /// The maximum amount of history that each replica should keep. Only set if history used too
-    /// much memory at the last tick.
-    history_max: Option<u64>,
-    /// The reachable peers that report being low on memory.
-    short_peers: BTreeMap<NodeId, MemoryHealth>,
+    pub(crate) pressure: MemoryPressure,
     /// The groups that had an alarm at the last tick.
     alarmed: BTreeSet<GroupId>,
     /// The groups that this node leads and must compact because of full disks.
@@ -54,22 +40,6 @@ pub(crate) struct Quotas {
 impl Quotas {
     pub(crate) fn new(limits: SpaceLimits) -> Self {
         Self { limits, ..Self::default() }
-    }
-
-    /// Returns the memory status to report in heartbeats. History that is being compacted only
-    /// counts if the compactions are far behind.
-    pub(crate) fn health(&self, memory: &MemoryAccount) -> MemoryHealth {
-        let used = stored_bytes(memory);
-        let is_full = |most: u64| used >= most + self.excess_history.min(most / 4);
-        MemoryHealth {
-            is_full: memory.shares().data.is_some_and(is_full),
-            history_max: self.history_max,
-        }
-    }
-
-    /// Returns true if a peer reports that it has reached its memory limit.
-    pub(crate) fn is_full(&self, peer: NodeId) -> bool {
-        self.short_peers.get(&peer).is_some_and(|it| it.is_full)
     }
 
     /// Returns a shard's share of its keyspace's quota.
@@ -92,9 +62,10 @@ impl Quotas {
         let log = &replica.log;
         let group = log.sender.group;
         let holds = |node: NodeId| log.members().votes(node) || log.members().learns(node);
-        let peers = self.short_peers.iter().filter(|(node, _)| holds(**node));
+        let keyspace = log.charge.keyspace();
+        let peers = self.pressure.of_peers(keyspace).filter(|(node, _)| holds(*node));
         let mut holders =
-            [(log.me, self.health(memory))].into_iter().chain(peers.map(|(node, it)| (*node, *it)));
+            [(log.me, self.pressure.of_keyspace(memory, keyspace))].into_iter().chain(peers);
         Space {
             node: log.me,
             quota: self
@@ -107,15 +78,6 @@ impl Quotas {
         }
     }
 
-    /// Records the memory status from a peer's heartbeat.
-    pub(crate) fn on_heartbeat(&mut self, from: NodeId, memory: MemoryHealth) {
-        if memory == MemoryHealth::default() {
-            self.short_peers.remove(&from);
-        } else {
-            self.short_peers.insert(from, memory);
-        }
-    }
-
     /// Returns true if the group's leader compacts history automatically when space is low.
     /// Otherwise only clients compact it.
     fn compacts(&self, groups: &Groups, group: GroupId) -> bool {
@@ -125,7 +87,7 @@ impl Quotas {
     /// Returns the groups that this node leads and whose history exceeds the memory limit of one of
     /// their holders, or that have idle clients to evict.
     fn with_memory_to_free(&self, groups: &Groups, memory: &MemoryAccount) -> Vec<GroupId> {
-        let is_short = self.history_max.is_some() || !self.short_peers.is_empty();
+        let is_short = self.pressure.is_any_short();
         let has_too_much = |replica: &Replica| {
             let most = self.space_of(groups, memory, replica).history_max;
             most.is_some_and(|most| history_in_memory(replica) > most)
@@ -182,16 +144,13 @@ impl Quotas {
         is_heard: impl Fn(NodeId) -> bool,
         out: &mut Vec<Action>,
     ) {
-        self.short_peers.retain(|peer, _| is_heard(*peer));
         self.alarmed.retain(|group| groups.has(*group));
-        let mut history = 0;
-        let mut longest = 0;
+        let mut histories = BTreeMap::<GroupId, History>::new();
         for (group, replica) in groups.range(GroupId::DEFAULT..) {
             let summary = replica.machine().summary();
             if summary.history > 0 && !replica.is_dormant && self.compacts(groups, group) {
-                let own = history_in_memory(replica);
-                history += own;
-                longest = longest.max(own);
+                let keyspace = replica.log.charge.keyspace();
+                histories.entry(keyspace).or_default().add(history_in_memory(replica));
             }
             let is_alarmed = summary.is_read_only() && !replica.is_dormant;
             if is_alarmed && self.alarmed.insert(group) {
@@ -200,11 +159,7 @@ impl Quotas {
                 out.push(Action::Note(Note::AlarmEnded { group }));
             }
         }
-        // Halve the longest histories first, so that keyspaces with little history are unaffected.
-        let stored = stored_bytes(memory);
-        let excess = memory.shares().data.map(|most| excess_history(most, stored, history));
-        self.excess_history = excess.unwrap_or(0);
-        self.history_max = (self.excess_history > 0).then_some(longest / 2);
+        self.pressure.tick(memory, histories, is_heard);
         let space = |it: &Replica| (it.log.sender.group, self.space_of(groups, memory, it));
         for (group, space) in groups.awake().map(space).collect::<Vec<_>>() {
             groups.get_mut(group).into_iter().for_each(|it| it.state.space = Some(space));
@@ -215,19 +170,13 @@ impl Quotas {
     }
 }
 
-/// Returns the memory that counts towards the node's limit for data.
-fn stored_bytes(memory: &MemoryAccount) -> u64 {
-    let usage = memory.total();
-    base::mutant!(BurstCountsAsData, usage.stored, usage.stored + usage.in_flight + usage.unsaved)
-}
-
 /// Returns the memory available for background work. The last eighth of the limit is reserved for
 /// client writes.
 pub(crate) fn headroom(memory: &MemoryAccount) -> u64 {
     memory
         .shares()
         .data
-        .map_or(u64::MAX, |most| (most - most / 8).saturating_sub(stored_bytes(memory)))
+        .map_or(u64::MAX, |most| (most - most / 8).saturating_sub(memory.total().stored))
 }
 
 /// Marks the shards that should evict their idle clients. That is all of them if the records of

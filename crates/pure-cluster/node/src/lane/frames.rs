@@ -94,6 +94,9 @@ impl Lane {
                     host.net.links.progress.insert(from, progress);
                 }
             }
+            PeerMessage::KeyspaceMemory { keyspaces } => {
+                host.quotas.pressure.on_keyspace_memory(from, keyspaces)
+            }
             PeerMessage::Headroom(headroom) => space::on_headroom(host, now, from, headroom, out),
             PeerMessage::Passive { is_passive } => {
                 host.net.outgoing.deferred.on_passive(from, is_passive);

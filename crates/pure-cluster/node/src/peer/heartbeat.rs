@@ -69,7 +69,7 @@ pub(crate) struct DiskHealth {
     pub(crate) stalled: bool,
 }
 
-/// The sender's memory pressure.
+/// The sender's memory pressure, or the part of it that applies to one keyspace.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(crate) struct MemoryHealth {
     /// The sender's replicas have reached its memory limit.
@@ -78,6 +78,8 @@ pub(crate) struct MemoryHealth {
     /// history uses too much of the sender's memory.
     pub(crate) history_max: Option<u64>,
 }
+
+base::record!(MemoryHealth { is_full, history_max });
 
 impl Codec for NodeHeartbeat {
     fn put(&self, out: &mut Vec<u8>) {

@@ -132,6 +132,7 @@ fn what(message: PeerMessage) -> What {
         PeerMessage::Heartbeat { .. }
         | PeerMessage::Stamp(_)
         | PeerMessage::Headroom(_)
+        | PeerMessage::KeyspaceMemory { .. }
         | PeerMessage::Passive { .. }
         | PeerMessage::Progress(_)
         | PeerMessage::LeadersQuery { .. }

@@ -148,6 +148,7 @@ impl Replica {
             | PeerMessage::ReplacementRequest
             | PeerMessage::ReplacementRejected(_)
             | PeerMessage::Successor { .. }
+            | PeerMessage::KeyspaceMemory { .. }
             | PeerMessage::RemovalNotice { .. } => {}
         }
         self.advance(turn);

@@ -9,8 +9,9 @@
 //!    more in flight than remains free, and a follower drops entries that it cannot store as fast
 //!    as they arrive. These are dynamic thresholds (Choudhury and Hahne, 1998), so there is always
 //!    memory left for the other keyspaces.
-//! 3. **It shortens history, and then raises an alarm** (see `host::quota`). Only data that stays in
-//!    memory counts towards this, so a burst of writes cannot cause it.
+//! 3. **It shortens history, and then raises an alarm** (see `host::pressure`). Only data that stays in
+//!    memory counts towards this, so a burst of writes cannot cause it. The alarm stops the keyspaces
+//!    that have filled the node, while the others draw on a small reserve.
 //!
 //! The totals are updated in each turn, for the replicas that were active in it. They are recounted
 //! on every tick, which also removes the charges of replicas that no longer exist.
@@ -76,6 +77,10 @@ impl Charge {
     pub(crate) fn new(keyspace: GroupId) -> Self {
         Self { keyspace, usage: Usage::default() }
     }
+
+    pub(crate) const fn keyspace(&self) -> GroupId {
+        self.keyspace
+    }
 }
 
 /// Tracks the memory that the replicas of a lane use.
@@ -84,6 +89,9 @@ pub(crate) struct MemoryAccount {
     shares: MemoryShares,
     total: Usage,
     keyspaces: BTreeMap<GroupId, Usage>,
+    /// What each keyspace stored when the data was last well below its limit. If the node started
+    /// with more than that, this is empty, and all of a keyspace's data counts as growth.
+    baselines: BTreeMap<GroupId, u64>,
     /// The groups with writes that are waiting for memory.
     pub(crate) throttled: BTreeSet<GroupId>,
     /// The size of the entries that have been appended since the caches were last trimmed.
@@ -108,6 +116,7 @@ impl MemoryAccount {
             shares,
             total: Usage::default(),
             keyspaces: BTreeMap::new(),
+            baselines: BTreeMap::new(),
             throttled: BTreeSet::new(),
             appended: 0,
         }
@@ -130,10 +139,33 @@ impl MemoryAccount {
         }
     }
 
-    /// Removes all charges, so that they can be recounted from a new [`Charge`] for each replica.
+    /// Removes all charges, so that they can be recounted after [`Self::open`] for each replica.
     pub(crate) fn clear(&mut self) {
+        // A keyspace that fills the node alone must have outgrown the reserve by then.
+        if self.shares.loan(self.total.stored) > 2 * self.shares.data_reserve() {
+            self.baselines = self.keyspaces.iter().map(|(id, it)| (*id, it.stored)).collect();
+        }
         self.total = Usage::default();
         self.keyspaces.clear();
+    }
+
+    /// Returns an empty charge for a replica of `keyspace`.
+    pub(crate) fn open(&mut self, keyspace: GroupId) -> Charge {
+        self.keyspaces.entry(keyspace).or_default();
+        Charge::new(keyspace)
+    }
+
+    /// Returns the keyspaces that have a replica on this node.
+    pub(crate) fn keyspaces(&self) -> impl Iterator<Item = GroupId> {
+        self.keyspaces.keys().copied()
+    }
+
+    /// Returns the part of the reserve for data that a keyspace may still use. Its own growth counts
+    /// against it, so it gets at most half of what is left, and nothing if it has filled the node.
+    pub(crate) fn reserve_for(&self, keyspace: GroupId) -> u64 {
+        let stored = self.keyspaces.get(&keyspace).map_or(0, |it| it.stored);
+        let growth = stored.saturating_sub(self.baselines.get(&keyspace).copied().unwrap_or(0));
+        self.shares.data_reserve().saturating_sub(growth)
     }
 
     fn of_keyspace(&self, charge: &Charge) -> Usage {
@@ -150,8 +182,9 @@ impl MemoryAccount {
         bytes: u64,
         adds_data: bool,
     ) -> bool {
-        let free_data = self.shares.data.filter(|_| adds_data);
-        let free_data = free_data.map_or(u64::MAX, |most| most.saturating_sub(self.total.stored));
+        let free_data = self.shares.data.filter(|_| adds_data).map_or(u64::MAX, |most| {
+            (most + self.reserve_for(charge.keyspace)).saturating_sub(self.total.stored)
+        });
         self.maybe_add_write(charge, bytes, self.shares.writes().min(free_data / 2), 1)
     }
 
@@ -330,6 +363,22 @@ mod tests {
         account.update(&mut charge, Usage { stored: 99_800, ..Usage::default() });
         assert_eq!(fill(&mut account, &mut charge), 50);
         assert!(account.maybe_start_write(&mut charge, 10, false));
+    }
+
+    #[test]
+    fn only_the_keyspace_that_has_grown_is_denied_the_reserve() {
+        let mut account = MemoryAccount::new(SHARES);
+        let (large, growing) = (GroupId(1), GroupId(2));
+        for grown in [0, 29_500, 30_000] {
+            account.clear();
+            for (keyspace, stored) in [(large, 70_000), (growing, grown)] {
+                let mut charge = account.open(keyspace);
+                account.update(&mut charge, Usage { stored, ..Usage::default() });
+            }
+        }
+        assert_eq!([large, growing].map(|it| account.reserve_for(it)), [500, 0]);
+        assert_eq!(fill(&mut account, &mut Charge::new(large)), 130);
+        assert_eq!(fill(&mut account, &mut Charge::new(growing)), 10);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 use crate::harness::{Cluster, all_in_memory, options, pair, plain, put, revision};
 use crate::scaling::{create, lane, wait};
+use any_model::ServiceResponse;
 use base::memory::MemoryShares;
 use base::{GroupId, KeyspaceId, RequestId};
 use etcd::{Command, Put};
@@ -188,6 +189,60 @@ fn writes_in_flight_do_not_count_as_data() {
     let all = [burst, others].concat();
     finish(&mut cluster, &all);
     all.iter().for_each(|id| _ = revision(&cluster.responses[id]));
+}
+
+/// The limit for data in [`with_one_small_node`].
+const SMALL_DATA: u64 = 400_000;
+
+/// Returns a cluster with the keyspace `orders`, in which only the last node has a limit for data.
+fn with_one_small_node(shards: usize) -> Cluster {
+    let options = |name: &str, seed| BootOptions {
+        memory: crate::harness::data_limit((name == "c").then_some(SMALL_DATA)),
+        keep_history: Some(Duration::from_secs(3600)),
+        ..unlimited(name, seed)
+    };
+    with_shards(options, shards).0
+}
+
+/// Adds keys to a keyspace until one is rejected, and returns the bytes that were accepted.
+fn fill(cluster: &mut Cluster, keyspace: KeyspaceId, prefix: &str, bytes_max: u64) -> u64 {
+    let value = "v".repeat(VALUE_BYTES);
+    let accepted = (0..bytes_max / VALUE_BYTES as u64).take_while(|number| {
+        wait(cluster, Duration::from_millis(50));
+        let request = Request { keyspace, ..put(&format!("{prefix}{number}"), &value) };
+        let response = cluster.execute(*number as usize % 3, request);
+        matches!(response, Response::Service(ServiceResponse::Etcd(it)) if it.result.is_ok())
+    });
+    (accepted.count() * VALUE_BYTES) as u64
+}
+
+#[test]
+fn a_keyspace_that_fills_a_node_does_not_stop_the_others_even_if_they_are_larger() {
+    let (default, orders) = (put("", "").keyspace, KeyspaceId::named("orders"));
+    for shards in [1, SHARDS] {
+        let cluster = &mut with_one_small_node(shards);
+        assert_eq!(fill(cluster, default, "old", SMALL_DATA / 2), SMALL_DATA / 2);
+        assert!(fill(cluster, orders, "new", SMALL_DATA) < SMALL_DATA / 2);
+        wait(cluster, Duration::from_secs(60));
+        assert_eq!(fill(cluster, orders, "later", SMALL_DATA), 0);
+        // The others have a reserve, of which no keyspace can take more than half.
+        let accepted = fill(cluster, default, "new", SMALL_DATA);
+        assert!((SMALL_DATA / 32..SMALL_DATA / 12).contains(&accepted), "{accepted}");
+    }
+}
+
+#[test]
+fn overwrites_in_many_shards_do_not_shorten_the_history_of_a_keyspace_with_one() {
+    let cluster = &mut with_one_small_node(SHARDS);
+    for _ in 0..SMALL_DATA as usize / 8 / VALUE_BYTES {
+        revision(&cluster.execute(0, put("other", &"v".repeat(VALUE_BYTES))));
+    }
+    let history = cluster.status(0).state.history;
+    for number in 0..3 * SMALL_DATA as usize / VALUE_BYTES {
+        revision(&cluster.execute(number % 3, order(number % 32, VALUE_BYTES)));
+        wait(cluster, Duration::from_millis(20));
+    }
+    assert_eq!(cluster.status(0).state.history, history);
 }
 
 #[test]

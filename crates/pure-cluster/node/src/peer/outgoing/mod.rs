@@ -99,6 +99,7 @@ impl Outgoing {
             | PeerMessage::LivenessResponse { .. }
             | PeerMessage::Stamp(_)
             | PeerMessage::Headroom(_)
+            | PeerMessage::KeyspaceMemory { .. }
             | PeerMessage::Passive { .. }
             | PeerMessage::Progress(_) => Class::Urgent,
             PeerMessage::PositionQuery { .. }

@@ -66,6 +66,7 @@ variants!(PeerMessage {
     49 => Progress(progress),
     50 => Headroom(headroom: InFrame),
     51 => Passive { is_passive: Flag },
+    52 => KeyspaceMemory { keyspaces: UntilEnd },
 });
 
 variants!(NotProposed {

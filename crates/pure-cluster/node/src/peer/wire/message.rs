@@ -2,7 +2,7 @@
 
 use super::leaders::LeaderReport;
 use crate::event::{Class, Member, Progress, ReplacementObstacle};
-use crate::peer::heartbeat::{GroupHeartbeat, NodeHeartbeat};
+use crate::peer::heartbeat::{GroupHeartbeat, MemoryHealth, NodeHeartbeat};
 use crate::peer::round_trip::Stamp;
 use crate::state::timeline::Timeline;
 use alloc::boxed::Box;
@@ -181,6 +181,11 @@ pub(crate) enum PeerMessage {
     Progress(Progress),
     /// The sender's spare capacity for background work, sent with each heartbeat.
     Headroom(Headroom),
+    /// Precedes each heartbeat that reports memory pressure, and exempts keyspaces from it.
+    KeyspaceMemory {
+        /// The first group of each keyspace whose pressure differs from that in the heartbeat.
+        keyspaces: Vec<(GroupId, MemoryHealth)>,
+    },
     /// Declares or withdraws that the sender has no clients, so that its commit notices may be
     /// deferred (see [`crate::peer::outgoing::deferred`]).
     Passive {

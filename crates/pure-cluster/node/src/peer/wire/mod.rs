@@ -77,7 +77,7 @@ pub(crate) fn decode_frame(frame: Bytes) -> Result<Vec<GroupMessage>, CodecError
 mod tests {
     use super::*;
     use crate::event::{Class, ReplacementObstacle};
-    use crate::peer::heartbeat::{Activity, DiskHealth};
+    use crate::peer::heartbeat::{Activity, DiskHealth, MemoryHealth};
     use crate::peer::heartbeat::{DefaultLead, NodeHeartbeat};
     use crate::peer::round_trip::Stamp;
     use crate::state::timeline::Timeline;
@@ -193,10 +193,7 @@ mod tests {
             }),
             envelope(PeerMessage::Heartbeat {
                 node: NodeHeartbeat {
-                    memory: crate::peer::heartbeat::MemoryHealth {
-                        is_full: true,
-                        history_max: Some(300),
-                    },
+                    memory: MemoryHealth { is_full: true, history_max: Some(300) },
                     hears: false,
                     monitors: true,
                     disk: stalled,
@@ -265,6 +262,7 @@ mod tests {
             log: LogSpace::Deletions,
             rejected: vec![GroupId(7)],
         };
+        let keyspaces = vec![(GroupId(7), MemoryHealth { is_full: false, history_max: Some(9) })];
         for (message, bytes) in [
             (
                 PeerMessage::ResponsePart { call_id, part, is_last: true, body: "x".into() },
@@ -273,6 +271,7 @@ mod tests {
             (PeerMessage::ResponsePartRequest { call_id, part }, [&[33], &ids[..], &[4]].concat()),
             (PeerMessage::Headroom(headroom), vec![50, 5, 6, 3, 7]),
             (PeerMessage::Passive { is_passive: true }, vec![51, 1]),
+            (PeerMessage::KeyspaceMemory { keyspaces }, vec![52, 7, 0, 1, 9]),
         ] {
             assert_eq!(encode(&message), bytes);
             assert_eq!(decode(&bytes.into()), Ok(message));

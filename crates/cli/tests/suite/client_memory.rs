@@ -415,6 +415,7 @@ fn ten_thousand_watchers_of_a_proxy_fit_or_are_rejected() {
     println!("{} of {CLIENTS} admitted, at {bytes} bytes each", crowd.len());
     assert!((1000..CLIENTS).contains(&crowd.len()));
     assert!(metric(&url, "trimaran_proxy_connection_bytes_refused_total") > 0);
+    assert!(metric(&url, "trimaran_proxy_connection_bytes") >= crowd.len() as u64 * (64 << 10));
     assert_eq!(
         runtime.block_on(respond(call(&mut early, PUT, &[], &put("large", 1 << 20)))).0,
         "0"

@@ -28,8 +28,8 @@ const SPARE_DIVISOR: usize = 16;
 /// The spare memory that a connection that renews leases may keep at the expense of idle clients.
 const LEASE_SPARE_BYTES_MAX: usize = 128 << 10;
 
-/// The size up to which a connection that renews leases is closed last. One keep-alive stream could
-/// otherwise protect any number of watches at the expense of other clients.
+/// The most that a connection may hold beside its keep-alive streams and still be closed last. One
+/// such stream could otherwise protect any number of watches at the expense of other clients.
 const LEASE_STANDING_BYTES_MAX: usize = 1 << 20;
 
 /// The admitted connections of one kind of callers.
@@ -134,9 +134,9 @@ impl Occupants {
     /// Returns connections that have reserved `excess` bytes in total.
     fn holders_of_standing(&self, mut excess: usize) -> Vec<Arc<Occupant>> {
         let all = self.0.lock();
-        let (renewing, others) = all
-            .values()
-            .partition(|it| it.renews_leases() && it.standing_bytes() <= LEASE_STANDING_BYTES_MAX);
+        let is_small =
+            |it: &Occupant| it.traffic.standing_bytes.load(Relaxed) <= LEASE_STANDING_BYTES_MAX;
+        let (renewing, others) = all.values().partition(|it| it.renews_leases() && is_small(it));
         let numbers = [others, renewing].map(|among| choose_fairly(among, &mut excess)).concat();
         numbers.iter().filter_map(|number| all.get(number).cloned()).collect()
     }
@@ -222,6 +222,15 @@ mod tests {
             occupants.holders_of_standing(1)
         });
         assert_eq!(victims, [1]);
+    }
+
+    #[test]
+    fn many_keep_alive_streams_do_not_make_a_connection_large() {
+        let victims = chosen(&[(1, 40), (2, 40)], |occupants| {
+            occupants.0.lock().values().last().unwrap().traffic.lease_bytes.store(2 << 20, Relaxed);
+            occupants.holders_of_standing(1)
+        });
+        assert_eq!(victims, [0]);
     }
 
     #[test]

@@ -6,6 +6,7 @@
 //! not apply to, and a shard gives way as soon as any of its holders asks it to.
 //!
 //! - The keyspaces with the most history lose half of it, however many shards it is spread over.
+//!   Those that are not growing keep a little in any case.
 //! - At the limit, the keyspaces that have filled the node stop growing. The others share a reserve.
 //!
 //! Only what stays in memory counts towards the limit. Writes in flight and values that are waiting
@@ -17,6 +18,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::{GroupId, NodeId};
 use core::cmp::Reverse;
+use model::Version;
 use model::quota::excess_history;
 
 /// The history that a keyspace has in this node's memory and can compact, in bytes.
@@ -47,6 +49,8 @@ struct PeerPressure {
 pub(crate) struct MemoryPressure {
     /// The history that compactions were about to free at the last tick, in bytes.
     excess_history: u64,
+    /// False while members may run 0.3, which applies the node's pressure to all keyspaces.
+    has_exceptions: bool,
     /// The keyspaces that must free it, with the most that each of their replicas may keep.
     history_max: BTreeMap<GroupId, u64>,
     /// The reachable peers that are low on memory.
@@ -62,6 +66,9 @@ impl MemoryPressure {
 
     /// Returns the pressure that this node puts on a keyspace.
     pub(super) fn of_keyspace(&self, memory: &MemoryAccount, keyspace: GroupId) -> MemoryHealth {
+        if !self.has_exceptions {
+            return self.health(memory);
+        }
         MemoryHealth {
             is_full: self.exceeds_limit_by(memory, 0)
                 && self.exceeds_limit_by(memory, memory.reserve_for(keyspace)),
@@ -77,7 +84,8 @@ impl MemoryPressure {
     ) -> Option<Vec<(GroupId, MemoryHealth)>> {
         let node = self.health(memory);
         let all = memory.keyspaces().map(|it| (it, self.of_keyspace(memory, it)));
-        (node != MemoryHealth::default()).then(|| all.filter(|(_, it)| *it != node).collect())
+        (self.has_exceptions && node != MemoryHealth::default())
+            .then(|| all.filter(|(_, it)| *it != node).collect())
     }
 
     /// Returns true if the data exceeds its limit by at least `bytes`. History that is being
@@ -123,14 +131,33 @@ impl MemoryPressure {
     pub(super) fn tick(
         &mut self,
         memory: &MemoryAccount,
-        histories: BTreeMap<GroupId, History>,
+        mut histories: BTreeMap<GroupId, History>,
+        version: Version,
         is_heard: impl Fn(NodeId) -> bool,
     ) {
         self.peers.retain(|peer, _| is_heard(*peer));
+        self.has_exceptions = version >= Version::V4;
+        if self.has_exceptions {
+            spare_quiet_keyspaces(memory, &mut histories);
+        }
         let total = histories.values().map(|it| it.total).sum();
         let excess = |most| excess_history(most, stored_bytes(memory), total);
         self.excess_history = memory.shares().data.map_or(0, excess);
-        self.history_max = halve_largest(histories, self.excess_history);
+        let is_for_all = self.excess_history > 0 && !self.has_exceptions;
+        let excess = if is_for_all { total } else { self.excess_history };
+        self.history_max = halve_largest(histories, excess);
+    }
+}
+
+/// Removes the histories of the keyspaces that have hardly grown, unless they exceed the reserve
+/// between them. They then count as live data, and a growing keyspace is stopped that much earlier.
+fn spare_quiet_keyspaces(memory: &MemoryAccount, histories: &mut BTreeMap<GroupId, History>) {
+    let reserve = memory.shares().data_reserve();
+    // A keyspace is stopped at half of the reserve, and must be compacted before that.
+    let is_quiet = |keyspace: &GroupId| memory.growth_of(*keyspace) < reserve / 4;
+    let quiet = histories.iter().filter(|(keyspace, _)| is_quiet(keyspace));
+    if quiet.map(|(_, it)| it.total).sum::<u64>() <= reserve {
+        histories.retain(|keyspace, _| !is_quiet(keyspace));
     }
 }
 

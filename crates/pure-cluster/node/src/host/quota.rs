@@ -52,7 +52,7 @@ impl Quotas {
     }
 
     /// Returns the space limits for the shard of a local replica. Every replica must store all
-    /// committed data, so the shard cannot grow if any of them is out of memory.
+    /// committed data, so the shard cannot grow if any of them has no memory left for it.
     pub(crate) fn space_of(
         &self,
         groups: &Groups,
@@ -159,7 +159,7 @@ impl Quotas {
                 out.push(Action::Note(Note::AlarmEnded { group }));
             }
         }
-        self.pressure.tick(memory, histories, is_heard);
+        self.pressure.tick(memory, histories, version, is_heard);
         let space = |it: &Replica| (it.log.sender.group, self.space_of(groups, memory, it));
         for (group, space) in groups.awake().map(space).collect::<Vec<_>>() {
             groups.get_mut(group).into_iter().for_each(|it| it.state.space = Some(space));

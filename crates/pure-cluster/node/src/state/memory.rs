@@ -89,8 +89,8 @@ pub(crate) struct MemoryAccount {
     shares: MemoryShares,
     total: Usage,
     keyspaces: BTreeMap<GroupId, Usage>,
-    /// What each keyspace stored when the data was last well below its limit. If the node started
-    /// with more than that, this is empty, and all of a keyspace's data counts as growth.
+    /// The least that each keyspace has stored since the data was last well below its limit. If the
+    /// node started with more than that, this is empty, and all data counts as growth.
     baselines: BTreeMap<GroupId, u64>,
     /// The groups with writes that are waiting for memory.
     pub(crate) throttled: BTreeSet<GroupId>,
@@ -141,9 +141,12 @@ impl MemoryAccount {
 
     /// Removes all charges, so that they can be recounted after [`Self::open`] for each replica.
     pub(crate) fn clear(&mut self) {
-        // A keyspace that fills the node alone must have outgrown the reserve by then.
+        // Start counting early enough that a keyspace outgrows the reserve before it fills the node.
         if self.shares.loan(self.total.stored) > 2 * self.shares.data_reserve() {
             self.baselines = self.keyspaces.iter().map(|(id, it)| (*id, it.stored)).collect();
+        }
+        for (id, baseline) in &mut self.baselines {
+            *baseline = self.keyspaces.get(id).map_or(0, |it| it.stored).min(*baseline);
         }
         self.total = Usage::default();
         self.keyspaces.clear();
@@ -163,9 +166,13 @@ impl MemoryAccount {
     /// Returns the part of the reserve for data that a keyspace may still use. Its own growth counts
     /// against it, so it gets at most half of what is left, and nothing if it has filled the node.
     pub(crate) fn reserve_for(&self, keyspace: GroupId) -> u64 {
+        self.shares.data_reserve().saturating_sub(self.growth_of(keyspace))
+    }
+
+    /// Returns how much a keyspace has grown while the data has been close to its limit.
+    pub(crate) fn growth_of(&self, keyspace: GroupId) -> u64 {
         let stored = self.keyspaces.get(&keyspace).map_or(0, |it| it.stored);
-        let growth = stored.saturating_sub(self.baselines.get(&keyspace).copied().unwrap_or(0));
-        self.shares.data_reserve().saturating_sub(growth)
+        stored.saturating_sub(self.baselines.get(&keyspace).copied().unwrap_or(0))
     }
 
     fn of_keyspace(&self, charge: &Charge) -> Usage {
@@ -379,6 +386,19 @@ mod tests {
         assert_eq!([large, growing].map(|it| account.reserve_for(it)), [500, 0]);
         assert_eq!(fill(&mut account, &mut Charge::new(large)), 130);
         assert_eq!(fill(&mut account, &mut Charge::new(growing)), 10);
+    }
+
+    #[test]
+    fn growth_is_counted_from_the_smallest_size_near_the_limit() {
+        let mut account = MemoryAccount::new(SHARES);
+        for sizes in [[50_000, 0], [50_000, 50_000], [49_600, 50_000], [49_900, 50_000]] {
+            account.clear();
+            for (keyspace, stored) in [GroupId(1), GroupId(2)].into_iter().zip(sizes) {
+                let mut charge = account.open(keyspace);
+                account.update(&mut charge, Usage { stored, ..Usage::default() });
+            }
+        }
+        assert_eq!(account.growth_of(GroupId(1)), 300);
     }
 
     #[test]

@@ -222,12 +222,15 @@ fn a_keyspace_that_fills_a_node_does_not_stop_the_others_even_if_they_are_larger
     for shards in [1, SHARDS] {
         let cluster = &mut with_one_small_node(shards);
         assert_eq!(fill(cluster, default, "old", SMALL_DATA / 2), SMALL_DATA / 2);
+        assert_eq!(fill(cluster, default, "old", SMALL_DATA / 20), SMALL_DATA / 20);
+        let history = cluster.status(0).state.history;
         assert!(fill(cluster, orders, "new", SMALL_DATA) < SMALL_DATA / 2);
         wait(cluster, Duration::from_secs(60));
         assert_eq!(fill(cluster, orders, "later", SMALL_DATA), 0);
+        assert_eq!(cluster.status(0).state.history, history);
         // The others have a reserve, of which no keyspace can take more than half.
         let accepted = fill(cluster, default, "new", SMALL_DATA);
-        assert!((SMALL_DATA / 32..SMALL_DATA / 12).contains(&accepted), "{accepted}");
+        assert!((SMALL_DATA / 32..SMALL_DATA / 8).contains(&accepted), "{accepted}");
     }
 }
 

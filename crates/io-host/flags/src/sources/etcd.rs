@@ -7,6 +7,7 @@ pub(crate) use crate::value::boolean;
 use clap::Arg;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
+use std::sync::LazyLock;
 use treatment::Notices;
 use treatment::Treatment::{self, Ignored, Obeyed, Rejected, Warned};
 
@@ -318,8 +319,9 @@ impl Flag {
 
     /// Looks up a flag by name, with or without the `experimental-` prefix.
     pub(crate) fn named(name: &str) -> Option<Self> {
+        static ALL: LazyLock<Vec<Flag>> = LazyLock::new(|| Flag::all().collect());
         let name = name.strip_prefix(EXPERIMENTAL).unwrap_or(name);
-        Self::all().find(|flag| flag.name == name)
+        ALL.iter().copied().find(|flag| flag.name == name)
     }
 
     /// Records in `notices` how this flag is handled for the given value. `origin` describes where

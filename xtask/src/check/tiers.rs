@@ -17,7 +17,7 @@ Usage: cargo xtask test [FILTER | NEXTEST_FLAG]...
        cargo xtask test --long | --build
 
   Runs all tests with the `checked` profile, including long tests and tests that need external
-  tools (see CONTRIBUTING.md). Then reruns the `node` tests under Multi-Paxos and Zab, and checks
+  tools (see CONTRIBUTING.md). Then reruns most `node` tests under Multi-Paxos and Zab, and checks
   that debug and optimised builds produce the same simulator traces. Mutation tests are not
   included; use `cargo xtask mutants` for those.
 
@@ -36,6 +36,11 @@ Examples:
 /// The nextest flags that select every test. The targets are listed explicitly because a plain
 /// `cargo test` skips some of them.
 const ALL: &[&str] = &["--run-ignored=all", "--lib", "--bins", "--test=suite"];
+
+/// The tests that are repeated under Multi-Paxos and Zab. Only `cargo xtask prove` also repeats every
+/// row of the matrix for every history of the cluster.
+const RERUN: &str = "package(node) - (test(/^matrix::.*::(grown|shrunk|restored|encrypted|rebuilt)$/) \
+                     - test(/^matrix::transitions::/))";
 
 /// Implements `cargo xtask test`.
 pub(crate) fn run(args: &[&str]) -> Result {
@@ -56,7 +61,7 @@ pub(crate) fn run(args: &[&str]) -> Result {
         ["--long"] => nextest.run_long()?,
         filters => return nextest.run(&[], &[ALL, filters].concat()),
     }
-    nextest.run_other_protocols(&[], "package(node)")?;
+    nextest.run_other_protocols(&[], RERUN)?;
     traces::compare(traces::Size::Short)
 }
 

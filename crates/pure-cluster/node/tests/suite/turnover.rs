@@ -18,7 +18,6 @@ use node::lane::boot::Booted;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-const SEEDS: u64 = 50;
 const STEPS: usize = 72;
 const ORDERS: &str = "orders";
 /// The maximum number of nodes, including the three initial members.
@@ -346,9 +345,10 @@ fn in_orders(command: Command) -> Request {
 #[ignore = "long"]
 fn no_write_is_lost_under_random_membership_changes_and_crashes() {
     let first = std::env::var("FIRST").map_or(0, |it| it.parse().unwrap());
+    let seeds: u64 = if std::env::var_os("TRIMARAN_FULL_SIZE").is_some() { 50 } else { 13 };
     let mut changes = 0;
     let mut stuck = 0;
-    for seed in first..first + SEEDS {
+    for seed in first..first + seeds {
         let run = std::panic::catch_unwind(|| Run::new(seed).go());
         assert!(run.is_ok(), "seed {seed}");
         let run = run.unwrap_or_default();
@@ -356,6 +356,6 @@ fn no_write_is_lost_under_random_membership_changes_and_crashes() {
         stuck += run.1;
     }
     println!("{changes} changes of members, {stuck} times nothing went on");
-    assert!(stuck <= 1 + SEEDS as usize / 100, "{stuck} times nothing went on");
-    assert!(changes > 5 * SEEDS as usize, "{changes} changes");
+    assert!(stuck <= 1 + seeds as usize / 100, "{stuck} times nothing went on");
+    assert!(changes > 5 * seeds as usize, "{changes} changes");
 }

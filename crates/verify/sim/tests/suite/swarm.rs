@@ -67,12 +67,23 @@ const REACHED: &[Mark] = &[
 #[test]
 #[ignore = "long"]
 fn no_seed_violates_a_guarantee() {
-    let report = swarm_with(size::selected_or(2_000..2_300), &Options::default(), 2, &|_| ());
+    let seeds = |count| size::selected_or(2_000..2_000 + count);
+    let report = swarm_with(seeds(size::scaled(300)), &Options::default(), 2, &|_| ());
     // Write directly to stdout, because the test harness hides the output of passing tests. The
     // report shows whether enough faults were injected for the result to be meaningful.
     writeln!(std::io::stdout(), "{report}").expect("a place to write to");
     assert!(report.passed(), "{report}");
-    size::assert_reached(&report.marks, REACHED);
+    // A reduced run continues until it has reached everything that a full run must reach.
+    let missed = Vec::from_iter(REACHED.iter().copied().filter(|it| report.marks.count(*it) == 0));
+    let before = Marks::now();
+    for seed in report.seeds.end..seeds(300).end {
+        if missed.iter().all(|it| it.count() > before.count(*it)) {
+            break;
+        }
+        let report = run(Options { seed, ..Options::default() });
+        assert!(report.passed(), "{report}");
+    }
+    size::assert_reached(&Marks::now().since(&before), &missed);
     run_until_a_renewal_races_with_the_expiry();
 }
 

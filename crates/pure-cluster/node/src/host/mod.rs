@@ -18,7 +18,6 @@ pub(crate) mod groups;
 pub(crate) mod leaders;
 mod load;
 pub(crate) mod network;
-pub(crate) mod pressure;
 pub(crate) mod quota;
 pub(crate) mod space;
 pub(crate) mod status;

@@ -9,7 +9,7 @@
 //!    more in flight than remains free, and a follower drops entries that it cannot store as fast
 //!    as they arrive. These are dynamic thresholds (Choudhury and Hahne, 1998), so there is always
 //!    memory left for the other keyspaces.
-//! 3. **It shortens history, and then raises an alarm** (see `host::pressure`). Only data that stays in
+//! 3. **It shortens history, and then raises an alarm** (see `host::quota`). Only data that stays in
 //!    memory counts towards this, so a burst of writes cannot cause it. The alarm stops the keyspaces
 //!    that have filled the node, while the others draw on a small reserve.
 //!

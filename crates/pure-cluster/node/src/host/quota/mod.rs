@@ -1,8 +1,9 @@
 //! Computes the space limits of each shard, from its share of the keyspace quota and the memory of
 //! the nodes that hold it. [`model::quota`] enforces these limits.
 
+mod pressure;
+
 use super::groups::Groups;
-use super::pressure::{History, MemoryPressure};
 use crate::disk::space::DiskSpace;
 use crate::event::{Action, Note};
 use crate::replica::Replica;
@@ -14,6 +15,7 @@ use base::limits::{CHECKPOINT_BYTES, STATE_BYTES_MAX};
 use base::{GroupId, NodeId};
 use model::quota::{Shortage, Space, is_history_worth_freeing};
 use model::{Summary, Version};
+use pressure::{History, MemoryPressure};
 
 /// The space limits that a node was configured with.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

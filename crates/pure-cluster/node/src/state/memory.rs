@@ -83,15 +83,38 @@ impl Charge {
     }
 }
 
+/// The smallest size that each keyspace has had since the node's data was last well below its limit.
+/// If the node started with more data than that, there are none, and everything counts as growth.
+#[derive(Default, Debug)]
+pub(crate) struct Baselines(BTreeMap<GroupId, u64>);
+
+impl Baselines {
+    /// Records the current sizes.
+    pub(crate) fn update(
+        &mut self,
+        is_near_limit: bool,
+        sizes: impl Iterator<Item = (GroupId, u64)>,
+    ) {
+        let least = |(keyspace, size): (GroupId, u64)| {
+            let growth = if is_near_limit { self.growth(keyspace, size) } else { 0 };
+            (keyspace, size - growth)
+        };
+        self.0 = sizes.map(least).collect();
+    }
+
+    /// Returns by how much `size` exceeds the keyspace's baseline.
+    pub(crate) fn growth(&self, keyspace: GroupId, size: u64) -> u64 {
+        size.saturating_sub(self.0.get(&keyspace).copied().unwrap_or(0))
+    }
+}
+
 /// Tracks the memory that the replicas of a lane use.
 #[derive(Debug)]
 pub(crate) struct MemoryAccount {
     shares: MemoryShares,
     total: Usage,
     keyspaces: BTreeMap<GroupId, Usage>,
-    /// The least that each keyspace has stored since the data was last well below its limit. If the
-    /// node started with more than that, this is empty, and all data counts as growth.
-    baselines: BTreeMap<GroupId, u64>,
+    baselines: Baselines,
     /// The groups with writes that are waiting for memory.
     pub(crate) throttled: BTreeSet<GroupId>,
     /// The size of the entries that have been appended since the caches were last trimmed.
@@ -116,7 +139,7 @@ impl MemoryAccount {
             shares,
             total: Usage::default(),
             keyspaces: BTreeMap::new(),
-            baselines: BTreeMap::new(),
+            baselines: Baselines::default(),
             throttled: BTreeSet::new(),
             appended: 0,
         }
@@ -141,13 +164,8 @@ impl MemoryAccount {
 
     /// Removes all charges, so that they can be recounted after [`Self::open`] for each replica.
     pub(crate) fn clear(&mut self) {
-        // Start counting early enough that a keyspace outgrows the reserve before it fills the node.
-        if self.shares.loan(self.total.stored) > 2 * self.shares.data_reserve() {
-            self.baselines = self.keyspaces.iter().map(|(id, it)| (*id, it.stored)).collect();
-        }
-        for (id, baseline) in &mut self.baselines {
-            *baseline = self.keyspaces.get(id).map_or(0, |it| it.stored).min(*baseline);
-        }
+        let stored = self.keyspaces.iter().map(|(id, it)| (*id, it.stored));
+        self.baselines.update(self.is_near_limit(), stored);
         self.total = Usage::default();
         self.keyspaces.clear();
     }
@@ -172,7 +190,13 @@ impl MemoryAccount {
     /// Returns how much a keyspace has grown while the data has been close to its limit.
     pub(crate) fn growth_of(&self, keyspace: GroupId) -> u64 {
         let stored = self.keyspaces.get(&keyspace).map_or(0, |it| it.stored);
-        stored.saturating_sub(self.baselines.get(&keyspace).copied().unwrap_or(0))
+        self.baselines.growth(keyspace, stored)
+    }
+
+    /// Returns true if growth is being counted. That starts early enough for a keyspace to outgrow
+    /// the reserve before it fills the node.
+    pub(crate) fn is_near_limit(&self) -> bool {
+        self.shares.loan(self.total.stored) <= 2 * self.shares.data_reserve()
     }
 
     fn of_keyspace(&self, charge: &Charge) -> Usage {

@@ -228,9 +228,11 @@ fn a_keyspace_that_fills_a_node_does_not_stop_the_others_even_if_they_are_larger
         wait(cluster, Duration::from_secs(60));
         assert_eq!(fill(cluster, orders, "later", SMALL_DATA), 0);
         assert_eq!(cluster.status(0).state.history, history);
-        // The others have a reserve, of which no keyspace can take more than half.
+        // The others have a reserve, of which no keyspace can take more than half. This one
+        // gains more by compacting its history.
         let accepted = fill(cluster, default, "new", SMALL_DATA);
-        assert!((SMALL_DATA / 32..SMALL_DATA / 8).contains(&accepted), "{accepted}");
+        let freed = history - cluster.status(0).state.history;
+        assert!((SMALL_DATA / 32..SMALL_DATA / 12 + freed).contains(&accepted), "{accepted}");
     }
 }
 

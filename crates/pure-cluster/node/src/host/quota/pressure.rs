@@ -13,7 +13,7 @@
 //! for a checkpoint only slow down their own keyspace (see [`crate::state::memory`]).
 
 use crate::peer::heartbeat::MemoryHealth;
-use crate::state::memory::MemoryAccount;
+use crate::state::memory::{Baselines, MemoryAccount};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::{GroupId, NodeId};
@@ -53,6 +53,7 @@ pub(crate) struct MemoryPressure {
     has_exceptions: bool,
     /// The keyspaces that must free it, with the most that each of their replicas may keep.
     history_max: BTreeMap<GroupId, u64>,
+    history_baselines: Baselines,
     /// The reachable peers that are low on memory.
     peers: BTreeMap<NodeId, PeerPressure>,
 }
@@ -137,8 +138,10 @@ impl MemoryPressure {
     ) {
         self.peers.retain(|peer, _| is_heard(*peer));
         self.has_exceptions = version >= Version::V4;
+        let sizes = histories.iter().map(|(keyspace, it)| (*keyspace, it.total));
+        self.history_baselines.update(memory.is_near_limit(), sizes);
         if self.has_exceptions {
-            spare_quiet_keyspaces(memory, &mut histories);
+            self.spare_quiet_keyspaces(memory, &mut histories);
         }
         let total = histories.values().map(|it| it.total).sum();
         let excess = |most| excess_history(most, stored_bytes(memory), total);
@@ -147,17 +150,23 @@ impl MemoryPressure {
         let excess = if is_for_all { total } else { self.excess_history };
         self.history_max = halve_largest(histories, excess);
     }
-}
 
-/// Removes the histories of the keyspaces that have hardly grown, unless they exceed the reserve
-/// between them. They then count as live data, and a growing keyspace is stopped that much earlier.
-fn spare_quiet_keyspaces(memory: &MemoryAccount, histories: &mut BTreeMap<GroupId, History>) {
-    let reserve = memory.shares().data_reserve();
-    // A keyspace is stopped at half of the reserve, and must be compacted before that.
-    let is_quiet = |keyspace: &GroupId| memory.growth_of(*keyspace) < reserve / 4;
-    let quiet = histories.iter().filter(|(keyspace, _)| is_quiet(keyspace));
-    if quiet.map(|(_, it)| it.total).sum::<u64>() <= reserve {
-        histories.retain(|keyspace, _| !is_quiet(keyspace));
+    /// Removes the histories of the keyspaces that have hardly changed, unless they exceed the reserve
+    /// between them. They then count as live data, and a growing keyspace is stopped that much earlier.
+    fn spare_quiet_keyspaces(&self, memory: &MemoryAccount, all: &mut BTreeMap<GroupId, History>) {
+        let reserve = memory.shares().data_reserve();
+        let used = memory.total().stored.saturating_sub(memory.shares().data.unwrap_or(u64::MAX));
+        // A keyspace is stopped once it has grown by what is left, and must be compacted before that.
+        let growth_max = reserve.saturating_sub(used) / 4;
+        // Deletions only add history, and must free memory too.
+        let is_quiet = |keyspace: GroupId, history: &History| {
+            let new_history = self.history_baselines.growth(keyspace, history.total);
+            memory.growth_of(keyspace).max(new_history) < growth_max
+        };
+        let quiet = all.iter().filter(|(keyspace, it)| is_quiet(**keyspace, it));
+        if quiet.map(|(_, it)| it.total).sum::<u64>() <= reserve {
+            all.retain(|keyspace, it| !is_quiet(*keyspace, it));
+        }
     }
 }
 
@@ -184,6 +193,51 @@ fn stored_bytes(memory: &MemoryAccount) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::state::memory::Usage;
+    use base::memory::MemoryShares;
+
+    const QUIET: GroupId = GroupId(1);
+    const GROWING: GroupId = GroupId(2);
+    const UNAFFECTED: MemoryHealth = MemoryHealth { is_full: false, history_max: None };
+
+    /// Ticks a node with a limit of 8,000 bytes and a reserve of 1,000. Each step has the size and
+    /// the history of `QUIET`, and the size of `GROWING`. Returns the final pressure on `QUIET`.
+    fn pressure_after(version: Version, steps: &[(u64, u64, u64)]) -> MemoryHealth {
+        let shares = MemoryShares { data: Some(8_000), ..MemoryShares::UNLIMITED };
+        let (mut memory, mut pressure) = (MemoryAccount::new(shares), MemoryPressure::default());
+        for (quiet, history, growing) in steps.iter().copied() {
+            memory.clear();
+            for (keyspace, stored) in [(QUIET, quiet), (GROWING, growing)] {
+                let mut charge = memory.open(keyspace);
+                memory.update(&mut charge, Usage { stored, ..Usage::default() });
+            }
+            let history = History { total: history, longest_replica: history };
+            pressure.tick(&memory, [(QUIET, history)].into(), version, |_| true);
+        }
+        assert_eq!(pressure.exceptions(&memory).is_some(), version >= Version::V4);
+        pressure.of_keyspace(&memory, QUIET)
+    }
+
+    #[test]
+    fn a_quiet_keyspace_is_only_exempt_once_all_members_understand_that() {
+        let steps = [(4_000, 400, 0), (4_000, 400, 4_400)];
+        assert_eq!(pressure_after(Version::V4, &steps), UNAFFECTED);
+        let all = MemoryHealth { is_full: true, history_max: Some(200) };
+        assert_eq!(pressure_after(Version::V3, &steps), all);
+    }
+
+    #[test]
+    fn deletions_in_a_quiet_keyspace_are_compacted() {
+        let steps = [(4_000, 0, 0), (4_000, 0, 4_000), (4_000, 500, 4_000)];
+        assert_eq!(pressure_after(Version::V4, &steps).history_max, Some(250));
+    }
+
+    #[test]
+    fn overwrites_are_compacted_before_they_use_up_the_rest_of_the_reserve() {
+        let steps = [(4_000, 0, 0), (4_000, 0, 4_750), (4_100, 100, 4_750)];
+        let pressure = pressure_after(Version::V4, &steps);
+        assert_eq!(pressure, MemoryHealth { is_full: false, history_max: Some(50) });
+    }
 
     #[test]
     fn only_as_many_keyspaces_lose_history_as_it_takes() {

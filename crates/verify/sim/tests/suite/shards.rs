@@ -79,10 +79,8 @@ fn node_with_missing_auth_state_rejects_anonymous_requests() {
 #[ignore = "long"]
 fn cluster_with_auth_makes_progress_over_a_wide_area_network() {
     for protocol in ProtocolKind::ALL.iter().copied() {
-        let report = swarm(
-            size::scaled(40),
-            &Options { theme: Some(Theme::Wan), protocol, ..Options::default() },
-        );
+        let report =
+            swarm(40, &Options { theme: Some(Theme::Wan), protocol, ..Options::default() });
         assert!(
             per_seed(report.counts.revoked, &report) > 0.75,
             "too few permissions were revoked"

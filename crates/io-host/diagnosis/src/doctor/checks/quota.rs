@@ -98,7 +98,7 @@ fn keyspace_alarms(cluster: &ClusterFacts) -> Vec<Finding> {
             QuotaUsage::of(cluster).deletion()
         );
         let problem = format!("{name} has reached its memory limit");
-        let impact = "the keyspaces that filled it reject writes that need more space";
+        let impact = "some or all of its shards reject writes that need more space";
         Severity::Critical.finding(problem, impact, hint)
     };
     let full = |keyspace: &Keyspace| {
@@ -208,7 +208,7 @@ pub(super) fn memory(cluster: &ClusterFacts) -> Found {
         let name = node.name();
         if let Some(low) = low.iter().find(|it| it.id == id) {
             let impact =
-                "at the limit, the keyspaces that fill it reject writes that need more space";
+                "at the limit, some or all of its shards reject writes that need more space";
             let deletion = QuotaUsage::of(cluster).deletion();
             let hint = format!("{deletion}, add a member, or restart {name} with more memory");
             findings.push(Severity::Warning.finding(low.to_string(), impact, hint));

@@ -299,7 +299,7 @@ impl ReplicaHost {
         if let Some(headroom) = self.disk.headroom(self.own.me) {
             self.net.send(to, PeerMessage::Headroom(headroom));
         }
-        if let Some(keyspaces) = self.quotas.pressure.exceptions(&self.memory) {
+        if let Some(keyspaces) = self.quotas.pressure.overrides(&self.memory) {
             self.net.send(to, PeerMessage::KeyspaceMemory { keyspaces });
         }
         self.net.send(to, PeerMessage::Heartbeat { node, groups });

@@ -41,7 +41,7 @@ impl History {
 struct PeerPressure {
     node: MemoryHealth,
     /// The keyspaces for which this replaces `node`.
-    exceptions: BTreeMap<GroupId, MemoryHealth>,
+    overrides: BTreeMap<GroupId, MemoryHealth>,
 }
 
 /// The memory pressure of this node and its peers. Keyspaces are identified by their first group.
@@ -50,8 +50,8 @@ pub(crate) struct MemoryPressure {
     /// The history that compactions were about to free at the last tick, in bytes.
     excess_history: u64,
     /// False while members may run 0.3, which applies the node's pressure to all keyspaces.
-    has_exceptions: bool,
-    /// The keyspaces that must free it, with the most that each of their replicas may keep.
+    has_overrides: bool,
+    /// The keyspaces that must shorten their history, with the most that each of their replicas may keep.
     history_max: BTreeMap<GroupId, u64>,
     history_baselines: Baselines,
     /// The reachable peers that are low on memory.
@@ -67,7 +67,7 @@ impl MemoryPressure {
 
     /// Returns the pressure that this node puts on a keyspace.
     pub(super) fn of_keyspace(&self, memory: &MemoryAccount, keyspace: GroupId) -> MemoryHealth {
-        if !self.has_exceptions {
+        if !self.has_overrides {
             return self.health(memory);
         }
         MemoryHealth {
@@ -79,13 +79,10 @@ impl MemoryPressure {
 
     /// Returns the keyspaces whose pressure differs from [`Self::health`], or `None` if this node is
     /// under no pressure.
-    pub(crate) fn exceptions(
-        &self,
-        memory: &MemoryAccount,
-    ) -> Option<Vec<(GroupId, MemoryHealth)>> {
+    pub(crate) fn overrides(&self, memory: &MemoryAccount) -> Option<Vec<(GroupId, MemoryHealth)>> {
         let node = self.health(memory);
         let all = memory.keyspaces().map(|it| (it, self.of_keyspace(memory, it)));
-        (self.has_exceptions && node != MemoryHealth::default())
+        (self.has_overrides && node != MemoryHealth::default())
             .then(|| all.filter(|(_, it)| *it != node).collect())
     }
 
@@ -103,7 +100,7 @@ impl MemoryPressure {
     ) -> impl Iterator<Item = (NodeId, MemoryHealth)> + Clone {
         self.peers
             .iter()
-            .map(move |(id, it)| (*id, *it.exceptions.get(&keyspace).unwrap_or(&it.node)))
+            .map(move |(id, it)| (*id, *it.overrides.get(&keyspace).unwrap_or(&it.node)))
     }
 
     /// Returns true if a peer reports that it has reached its memory limit.
@@ -125,7 +122,7 @@ impl MemoryPressure {
     }
 
     pub(crate) fn on_keyspace_memory(&mut self, from: NodeId, all: Vec<(GroupId, MemoryHealth)>) {
-        self.peers.entry(from).or_default().exceptions = all.into_iter().collect();
+        self.peers.entry(from).or_default().overrides = all.into_iter().collect();
     }
 
     /// Decides which histories must be shortened, and forgets the peers that are unreachable.
@@ -137,16 +134,17 @@ impl MemoryPressure {
         is_heard: impl Fn(NodeId) -> bool,
     ) {
         self.peers.retain(|peer, _| is_heard(*peer));
-        self.has_exceptions = version >= Version::V4;
+        self.has_overrides = version >= Version::V4;
         let sizes = histories.iter().map(|(keyspace, it)| (*keyspace, it.total));
         self.history_baselines.update(memory.is_near_limit(), sizes);
-        if self.has_exceptions {
+        if self.has_overrides {
             self.spare_quiet_keyspaces(memory, &mut histories);
         }
         let total = histories.values().map(|it| it.total).sum();
         let excess = |most| excess_history(most, stored_bytes(memory), total);
         self.excess_history = memory.shares().data.map_or(0, excess);
-        let is_for_all = self.excess_history > 0 && !self.has_exceptions;
+        // One limit then applies to all keyspaces, so it must come from the longest history of all.
+        let is_for_all = self.excess_history > 0 && !self.has_overrides;
         let excess = if is_for_all { total } else { self.excess_history };
         self.history_max = halve_largest(histories, excess);
     }
@@ -214,7 +212,7 @@ mod tests {
             let history = History { total: history, longest_replica: history };
             pressure.tick(&memory, [(QUIET, history)].into(), version, |_| true);
         }
-        assert_eq!(pressure.exceptions(&memory).is_some(), version >= Version::V4);
+        assert_eq!(pressure.overrides(&memory).is_some(), version >= Version::V4);
         pressure.of_keyspace(&memory, QUIET)
     }
 

@@ -36,6 +36,11 @@ impl LowMemory {
 impl fmt::Display for LowMemory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { name, used, limit, .. } = self;
+        if used > limit {
+            let excess = size(used - limit);
+            let limit = size(*limit);
+            return write!(f, "{name} uses {excess} more than the {limit} that it has for data");
+        }
         write!(
             f,
             "{name} uses {} of the {} of memory that it has for data",

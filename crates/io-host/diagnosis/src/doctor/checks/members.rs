@@ -15,7 +15,8 @@ const LAG: u64 = 10_000;
 pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
     let impact = match (cluster.health.state, cluster.health.spare) {
         (HealthState::Split, _) => "the member may have joined the other cluster".to_owned(),
-        (state, _) if state > HealthState::Unknown => {
+        // An alarm rejects writes whether or not this member is up.
+        (state, _) if state > HealthState::ReadOnly => {
             "some or all keys cannot be written".to_owned()
         }
         (HealthState::Unknown, _) => "it is unknown whether all keys can be written".to_owned(),
@@ -355,6 +356,9 @@ mod tests {
         assert_eq!(found[0].problem, "n3 is down");
         assert_eq!(found[0].impact, "the cluster cannot tolerate another member failure");
         assert!(found[0].hint.ends_with("trimaran member remove n3"));
+        let mut full = cluster(some.clone());
+        full.health.state = HealthState::ReadOnly;
+        assert_eq!(unreachable(&full).unwrap()[0].impact, found[0].impact);
         some[1].status = None;
         let found = unreachable(&cluster(some)).unwrap();
         assert_eq!(found[0].impact, "some or all keys cannot be written");

@@ -90,11 +90,20 @@ fn keyspace_alarms(cluster: &ClusterFacts) -> Vec<Finding> {
     let all = status.keyspaces.iter().flat_map(|it| status.shards_of(it));
     let members = all.chain(status.of(DEFAULT)).map(|held| held.out_of_memory);
     let members: BTreeSet<u64> = members.filter(|id| *id != 0).collect();
+    let stopped_bytes = |it: &Keyspace| -> u64 {
+        status.shards_of(it).filter(|held| held.out_of_memory != 0).map(|held| held.stored).sum()
+    };
+    // The other commands use `default` unless they are told otherwise, so it needs no mention.
+    let of_default =
+        status.of(DEFAULT).filter(|it| it.out_of_memory != 0).map_or(0, |it| it.stored);
+    let largest = status.keyspaces.iter().max_by_key(|it| stopped_bytes(it));
+    let largest = largest.filter(|it| stopped_bytes(it) > of_default);
+    let place = largest.map(|it| format!(" (start with {})", it.name)).unwrap_or_default();
     let out_of_memory = |id| {
         let name = cluster.name(id);
         let hint = format!(
-            "{}, or restart {name} with more memory (and a higher --memory-limit, if set); the \
-             alarm then clears automatically",
+            "{}{place}, or restart {name} with more memory (and a higher --memory-limit, if set); \
+             the alarm then clears automatically",
             QuotaUsage::of(cluster).deletion()
         );
         let problem = format!("{name} has reached its memory limit");
@@ -371,6 +380,28 @@ mod tests {
         assert_eq!(with(6_999_999), None);
         let expected = "n1 uses 7.0 MB of the 8.0 MB of memory that it has for data";
         assert_eq!(with(7_000_000).as_deref(), Some(expected));
+        assert!(with(8_500_000).unwrap().ends_with("more than the 8.0 MB that it has for data"));
+    }
+
+    #[test]
+    fn a_memory_alarm_names_the_largest_stopped_keyspace() {
+        let hint = |of_default| {
+            let mut cluster = cluster(nodes(3));
+            let status = cluster.health.cluster_status.get_or_insert_default();
+            let shards = vec![proto::trimaranpb::Shard { group: 9, ..Default::default() }];
+            status.keyspaces.push(Keyspace { name: "hog".into(), shards, ..Keyspace::default() });
+            let held = |group, stored| Held {
+                group,
+                stored,
+                leader: 1,
+                out_of_memory: 2,
+                ..Held::default()
+            };
+            status.add(vec![held(9, 100), held(DEFAULT, of_default)], Some(1));
+            keyspace_alarms(&cluster).remove(0).hint
+        };
+        assert!(hint(10).contains("(start with hog)"), "{}", hint(10));
+        assert!(!hint(1000).contains("hog"));
     }
 
     #[test]

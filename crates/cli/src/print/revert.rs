@@ -36,6 +36,7 @@ impl RevertCounts {
             KeyOutcome::Leased => self.leased += 1,
             KeyOutcome::WrittenEarlier
             | KeyOutcome::NotInSource
+            | KeyOutcome::Lock
             | KeyOutcome::LeaseGone
             | KeyOutcome::TooLarge => self.other += 1,
         }
@@ -99,6 +100,7 @@ impl Printer {
             KeyOutcome::WrittenEarlier => "skip:written-earlier",
             KeyOutcome::NotInSource => "skip:not-in-source",
             KeyOutcome::Leased => "skip:leased",
+            KeyOutcome::Lock => "skip:lock",
             KeyOutcome::LeaseGone => "skip:lease-gone",
             KeyOutcome::TooLarge => "skip:too-large",
         };

@@ -51,6 +51,9 @@ pub enum KeyOutcome {
     /// written it before the mistake. The client would keep renewing its lease without noticing the
     /// change.
     Leased,
+    /// The key is not restored, because its old owner would return to the queue of a lock or an
+    /// election.
+    Lock,
     /// The key is skipped, because its previous lease no longer exists.
     LeaseGone,
     /// The key is skipped, because its previous value does not fit in a transaction.
@@ -129,6 +132,7 @@ impl Mistake {
             }
             (_, Some(now)) => self.judge_existing(now, before.is_some()),
             (_, None) if self.later_deletions.contains(&hash64(key)) => KeyOutcome::DeletedLater,
+            (Some(before), None) if is_lock(before) => KeyOutcome::Lock,
             (_, None) => KeyOutcome::Restore,
         };
         // Copy the bytes, because a slice would keep the entire response in memory.
@@ -139,6 +143,11 @@ impl Mistake {
         }
         Some(KeyRevert { outcome, former, mod_revision: now.map_or(0, |it| it.mod_revision) })
     }
+}
+
+/// Returns true for the keys of etcd's locks and elections, which are named after their lease.
+fn is_lock(pair: &KeyValue) -> bool {
+    pair.lease != 0 && pair.key.ends_with(alloc::format!("/{:x}", pair.lease).as_bytes())
 }
 
 impl KeyOutcome {
@@ -173,5 +182,21 @@ impl KeyRevert {
             txn.success.push(RequestOp { request: Some(request) });
         }
         txn
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_deleted_lock_is_not_restored() {
+        let outcome = |key: &'static str, lease| {
+            let before = KeyValue { key: key.into(), lease, ..KeyValue::default() };
+            Mistake::new(Some(4), 5).judge(Some(&before), None).unwrap().outcome
+        };
+        assert_eq!(outcome("locks/job/1f", 31), KeyOutcome::Lock);
+        assert_eq!(outcome("services/web", 31), KeyOutcome::Restore);
+        assert_eq!(outcome("shards/0", 0), KeyOutcome::Restore);
     }
 }

@@ -81,6 +81,9 @@ backup:
   existingClaim: ""
   schedule: "0 * * * *"
   keep: 24
+  # The age or SSH public keys to encrypt them to. If the volumes are encrypted, set these or `allowPlaintext`.
+  recipients: []
+  allowPlaintext: false
 
 # Creates the cluster from a backup instead of starting empty. Only used by `helm install`.
 restore:
@@ -88,6 +91,8 @@ restore:
   existingClaim: ""
   # The path of the backup within that volume.
   file: ""
+  # For an encrypted backup, a Secret with a recipient's private key under the key `key.txt`.
+  identitySecret: ""
 
 # These require the Prometheus operator.
 monitoring:

@@ -85,7 +85,7 @@ pub(crate) struct KeyspaceSetArgs {
     #[arg(long, value_name = "COUNT", group = "change", conflicts_with = "dry_run", value_parser = value_parser!(u32).range(1..))]
     pub(crate) replicas: Option<u32>,
     /// Size limit for data and history, such as 1GiB, divided evenly among the shards; 0 uses the
-    /// members' --quota-backend-bytes
+    /// members' --quota-backend-bytes. A limit below the current size requires --yes
     #[arg(long, value_name = "SIZE", value_parser = value::size::<u64>, group = "change", conflicts_with = "dry_run")]
     pub(crate) quota: Option<u64>,
     #[command(flatten)]

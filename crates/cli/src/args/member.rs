@@ -35,6 +35,9 @@ pub(crate) enum MemberCommand {
     /// so the cluster tolerates one fewer failure while the member is down. For long outages, use
     /// --drain.
     ///
+    /// The command fails unless all data would stay writable without this member and without those
+    /// that are already in maintenance. A member that is down is always accepted.
+    ///
     /// When the member is back, run `trimaran member activate MEMBER`.
     Maintenance {
         /// Name or ID of the member
@@ -43,6 +46,9 @@ pub(crate) enum MemberCommand {
         /// its `default` replica are only moved if a standby is available
         #[arg(long)]
         drain: bool,
+        /// Succeed even if stopping the member would make some data unavailable
+        #[arg(long)]
+        force: bool,
     },
     /// Return a member to service after maintenance or draining
     Activate {

@@ -151,6 +151,9 @@ pub(crate) struct RecoverQuorumArgs {
     /// safe value based on the clock]
     #[arg(long, value_name = "NUMBER", value_parser = revision_bump)]
     pub(crate) bump_revision: Option<RevisionBump>,
+    /// Create the cluster even if a shard has no current copy, or a keyspace would be missing
+    #[arg(long)]
+    pub(crate) allow_missing_shards: bool,
     /// Delete and list keys whose large values are damaged in every directory, and skip writes that
     /// depend on those values
     #[arg(long)]

@@ -66,16 +66,18 @@ pub(crate) struct SaveArgs {
 /// Options for encrypting a backup.
 #[derive(Args, Debug)]
 pub(crate) struct RecipientArgs {
-    /// Encrypt to this age or SSH public key, or to the keys listed in this file; may be repeated;
-    /// requires `age` to be installed
+    /// Encrypt to this age or SSH public key, or to the keys listed in this file; may be repeated
     #[arg(long, value_name = "RECIPIENT")]
     pub(crate) encrypt_to: Vec<String>,
+    /// Save an unencrypted backup even if the cluster encrypts its data at rest
+    #[arg(long)]
+    pub(crate) allow_plaintext: bool,
 }
 
 /// Options for decrypting a backup.
 #[derive(Args, Default, Debug)]
 pub(crate) struct IdentityArgs {
-    /// Private key file for decrypting the backup; requires `age` to be installed
+    /// Private key file for decrypting the backup
     #[arg(long, value_name = "FILE")]
     pub(crate) identity: Option<PathBuf>,
 }

@@ -11,6 +11,14 @@ pub(crate) mod signals;
 use crate::failure::Failure;
 use futures_util::FutureExt;
 use futures_util::future::{self, LocalBoxFuture};
+use std::fs::File;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+/// Creates or truncates a file. A new file is only accessible to its owner.
+pub(crate) fn private_file(path: &Path) -> std::io::Result<File> {
+    File::options().write(true).create(true).truncate(true).mode(0o600).open(path)
+}
 
 /// Runs a future to completion on the calling thread. The future is boxed, so that the scheduler is
 /// only instantiated once.

@@ -93,7 +93,8 @@ pub(crate) fn run<R>(
     let _relay = args.dev_relay.as_ref().map(|dir| start_relay(dir, &config.name)).transpose()?;
     // Omit the banner when running as etcd or logging to stdout, because log collectors parse every
     // line.
-    let has_banner = program == Program::Trimaran && !log.outputs.contains(&LogOutput::Stdout);
+    let has_banner =
+        program == Program::Trimaran && !log.outputs.contains(&LogOutput::Stdout) && !args.init;
     let banner = if has_banner { banner::of(&config) } else { String::new() };
     let has_log_file = log.outputs.iter().any(|it| matches!(it, LogOutput::File { .. }));
     let log = log::start(&log.level, &log.outputs, log.format.as_deref())?;
@@ -102,6 +103,9 @@ pub(crate) fn run<R>(
     let start = || {
         verdict?;
         auto_tls::prepare(&config, validity)?;
+        if args.init {
+            return serve::initialize(config);
+        }
         serve::serve(config, join, &banner, &[], || reload(&args, &log))
     };
     start().inspect_err(|failure| log_fatal(failure, has_log_file))

@@ -111,6 +111,13 @@ fn of_node(config: &ServerConfig, client: Option<&Security>) -> DryRunFacts {
     if data_dir::holder(&config.data_dir).is_some() {
         facts.occupied.push(config.data_dir.display().to_string());
     }
+    if config.policy.permission == startup::BootstrapMode::Uninitialized {
+        facts.notices.get_or_insert_default().warn(
+            config.data_dir.display().to_string(),
+            "this directory has no data, so the member only starts if its cluster contacts it",
+            "to create a new cluster, run the command once with --init",
+        );
+    }
     add_handshakes(&mut facts, config, client);
     facts
 }

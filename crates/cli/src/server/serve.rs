@@ -87,6 +87,24 @@ pub(super) fn serve(
     })
 }
 
+/// Runs a new node until it has created its cluster.
+pub(super) fn initialize(config: ServerConfig) -> Result<(), Failure> {
+    let data_dir = config.data_dir.clone();
+    let mut is_ready = false;
+    crate::os::block_on(async {
+        let supervise = async |server: Option<&Server>| match server {
+            Some(server) => is_ready = server.ready().await,
+            None => std::future::pending().await,
+        };
+        server::run(config, None, read_servers, supervise).await.map_err(failure)
+    })?;
+    if !is_ready {
+        return Err(Failure::error("the member stopped before its cluster was ready"));
+    }
+    let data_dir = data_dir.display();
+    crate::output::write(format!("Initialized {data_dir}. Now start the member without --init.\n"))
+}
+
 /// Leaves the cluster. A second signal aborts the wait.
 async fn leave(server: &Server, kept: usize, stop: &mut Stop) {
     notify(&[NotifyState::Stopping, NotifyState::Status("leaving the cluster")]);

@@ -139,7 +139,8 @@ holders held
 #[ignore = "needs network namespaces"]
 fn a_server_that_loses_its_address_turns_critical() {
     run(r#"
-start n1 'trimaran server --insecure --name n1 --listen-peer-urls http://10.0.0.1:2380 --listen-client-urls http://10.0.0.1:2379 --listen-consul-urls http://127.0.0.1:8500'
+server='trimaran server --insecure --name n1 --listen-peer-urls http://10.0.0.1:2380 --listen-client-urls http://10.0.0.1:2379 --listen-consul-urls http://127.0.0.1:8500'
+start n1 "sh -c '$server --init && exec $server'"
 register n1
 eventually serves_web_at 10.0.0.1
 set_address n1 10.0.0.11

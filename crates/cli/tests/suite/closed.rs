@@ -11,21 +11,21 @@ use std::fs;
 use std::path::PathBuf;
 
 /// A single-node cluster that keeps its data and ports across restarts.
-struct Machine {
-    home: PathBuf,
-    url: String,
-    peer_port: u16,
+pub(crate) struct Machine {
+    pub(crate) home: PathBuf,
+    pub(crate) url: String,
+    pub(crate) peer_port: u16,
 }
 
 impl Machine {
-    fn new(name: &str) -> Self {
+    pub(crate) fn new(name: &str) -> Self {
         let [client, peer_port] = ports();
         let home = directory(name);
         fs::create_dir_all(&home).expect("a directory");
         Self { home, url: format!("http://127.0.0.1:{client}"), peer_port }
     }
 
-    fn spawn(&self, flags: &[&str]) -> Running {
+    pub(crate) fn spawn(&self, flags: &[&str]) -> Running {
         let mut program = command();
         program.args(["server", "--data-dir", text(&self.home.join("data"))]);
         program.args(["--listen-client-urls", &self.url]);
@@ -34,13 +34,13 @@ impl Machine {
         Running::start(program)
     }
 
-    fn start(&self, flags: &[&str]) -> Running {
+    pub(crate) fn start(&self, flags: &[&str]) -> Running {
         let node = self.spawn(flags);
         wait_until("the node is ready", || self.as_stranger("status --wait").code == Some(0));
         node
     }
 
-    fn as_stranger(&self, line: &str) -> Output {
+    pub(crate) fn as_stranger(&self, line: &str) -> Output {
         let mut program = command();
         program
             .env("TRIMARAN_SOCKET", "off")
@@ -49,14 +49,14 @@ impl Machine {
         output(program, &Vec::from_iter(line.split(' ')))
     }
 
-    fn as_administrator(&self, line: &str) -> Output {
+    pub(crate) fn as_administrator(&self, line: &str) -> Output {
         let socket = data_dir::admin_socket(&self.home.join("data"));
         let mut program = command();
         program.current_dir(&self.home).arg(format!("--endpoints=unix://{}", text(&socket)));
         output(program, &Vec::from_iter(line.split(' ')))
     }
 
-    fn enable_users(&self) {
+    pub(crate) fn enable_users(&self) {
         for line in ["ctl user add root:pw", "ctl user grant-role root root", "auth enable"] {
             self.as_administrator(line).ok();
         }
@@ -84,7 +84,7 @@ impl Machine {
     }
 
     #[track_caller]
-    fn assert_rejects(&self, line: &str) {
+    pub(crate) fn assert_rejects(&self, line: &str) {
         let rejection = self.as_stranger(line);
         assert!(
             rejection.code != Some(0) && rejection.err.contains("is closed"),

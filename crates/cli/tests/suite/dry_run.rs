@@ -209,13 +209,12 @@ fn the_log_the_dry_run_and_cluster_doctor_give_the_same_warning() {
         found.contains(&format!("warning  --corrupt-check-time on a: {why}"))
     });
     let mut command = called("trimaran", &dir);
-    command.env("TRIMARAN_ENCRYPTION_KEYFILE", "key").env("ETCD_SERVICE_HOST", "10.0.0.1");
+    command.env("ETCD_SERVICE_HOST", "10.0.0.1");
     let found = output(command, &words(&format!("doctor -- etcd {flags}"))).ok();
     for part in [
         why,
         &format!("127.0.0.1:{port} is in use"),
         "data is in use",
-        "try: rename it to TRIMARAN_ENCRYPTION_KEY_FILE",
         "ignored: ETCD_SERVICE_HOST",
     ] {
         assert!(found.contains(part), "{part}: {found}");

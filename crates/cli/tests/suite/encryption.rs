@@ -197,7 +197,8 @@ fn restoring_an_encrypted_cluster_requires_a_key_or_explicit_confirmation() {
     for format in ["etcd", "trimaran"] {
         let backup = key.0.with_file_name(format);
         let data = backup.with_extension("data");
-        at(&cluster, &["snapshot", "save", text(&backup), "--format", format]).ok();
+        at(&cluster, &["snapshot", "save", text(&backup), "--format", format, "--allow-plaintext"])
+            .ok();
         let restore =
             |words: &[&str]| run(&[words, &[text(&backup), "--data-dir", text(&data)]].concat());
         for rejected in [
@@ -225,7 +226,7 @@ fn restore_and_rescue_write_no_plaintext() {
     at(&cluster, &["put", MARKER, MARKER]).ok();
     let [backup, restored, rescued] =
         ["backup", "restored", "rescued"].map(|it| key.0.with_file_name(it));
-    at(&cluster, &["snapshot", "save", text(&backup)]).ok();
+    at(&cluster, &["snapshot", "save", text(&backup), "--allow-plaintext"]).ok();
     cluster.dev(&["stop"]).ok();
     run(&[
         "recover",

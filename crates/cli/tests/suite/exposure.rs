@@ -38,6 +38,11 @@ impl Exposed {
              --listen-client-urls=http://{client_host}:{client} --advertise-client-urls=http://{at} \
              --listen-peer-urls=http://{peer_host}:{peer} --initial-advertise-peer-urls=http://{LOOPBACK}:{peer}"
         );
+        if peer_host != LOOPBACK {
+            let mut init = command();
+            init.current_dir(&dir).args(line.split_whitespace());
+            output(init, &["--init"]).ok();
+        }
         let mut server = command();
         server.current_dir(&dir).args(line.split_whitespace());
         server.stderr(File::create(dir.join("log")).expect("a log"));

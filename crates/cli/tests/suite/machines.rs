@@ -131,8 +131,9 @@ recover='trimaran recover quorum old --into new --name first'
 terminal n1 "$recover --initial-advertise-peer-urls http://10.0.0.1:2380 > /var/log/printed 2>&1"
 terminal n3 "$recover > /var/log/printed 2>&1"
 lines() { on $1 sed -n 's/^  \(trimaran server .*\)/\1/p' /var/log/printed; }
-start n1 "$(lines n1 | head -1)"; serves n1
-start n2 "$(lines n1 | tail -1 | sed 's/NAME/second/; s/ADDRESS/10.0.0.2/g')"
+usual() { echo "--insecure --listen-client-urls http://$1:2379,http://127.0.0.1:2379 --listen-peer-urls http://$1:2380"; }
+start n1 "$(lines n1 | sed "s|FLAGS|$(usual 10.0.0.1)|")"; serves n1
+start n2 "trimaran server --name second $(usual 10.0.0.2) --join 10.0.0.1:2379"
 terminal n2 'until trimaran get there 2> /dev/null; do sleep 0.1; done'
 start n3 "$(lines n3 | head -1)"; serves n3
 start n3 "$(lines n3 | tail -1 | sed 's/NAME/second/')"

@@ -33,6 +33,7 @@ mod consul_start;
 mod crowd;
 mod damage;
 mod dashboard;
+mod defaults;
 mod dev;
 mod directories;
 mod doctor;

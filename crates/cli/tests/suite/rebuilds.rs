@@ -285,7 +285,7 @@ fn shards_without_a_quorum_are_recovered_from_a_survivor_or_a_backup() {
     fails(cli(&at, &format!("snapshot schedule {}", text(&directory))), "Saved and verified");
     fails(cli(&at, "recover shards orders --yes"), "--remove");
     fails(cli(&at, "recover shards default"), "recover quorum");
-    cli(&at, "keyspace set orders --quota 100").ok();
+    cli(&at, "keyspace set orders --quota 100 --yes").ok();
     fails(
         cli(&at, &format!("recover shards orders --remove {stopped} --yes")),
         "its share of the quota is",

@@ -3,7 +3,6 @@
 use crate::harness::{
     Cluster, Output, Running, command, http, output, ports, run, text, wait_until,
 };
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -102,9 +101,9 @@ fn an_encrypted_backup_is_uploaded_to_s3_and_restored_from_there() {
     std::fs::write(cluster.dir.join("short"), &fetched[..fetched.len() - 1]).unwrap();
     for (words, error) in [
         ("snapshot status fetched", "--identity"),
-        ("snapshot status fetched --identity other", "no identity matched"),
+        ("snapshot status fetched --identity other", "cannot decrypt the backup"),
         ("recover keyspace orders --yes --from short --identity key", "nothing was changed"),
-        ("snapshot save file --encrypt-to age1wrong", "malformed recipient"),
+        ("snapshot save file --encrypt-to age1wrong", "--encrypt-to: "),
     ] {
         let rejected = line(command(), words);
         assert!(rejected.code != Some(0) && rejected.err.contains(error), "{words}: {rejected:?}");
@@ -144,30 +143,4 @@ fn a_plaintext_backup_is_rejected_where_an_encrypted_one_is_expected() {
         assert!(rejected.err.contains("the backup is not encrypted"), "{words:?}: {rejected:?}");
     }
     std::fs::remove_file(file).unwrap();
-}
-
-/// Regression test: only the exit status of `age` was checked, so plaintext or an empty file was
-/// accepted as an encrypted backup.
-#[test]
-fn a_backup_fails_if_age_does_not_write_an_encrypted_file() {
-    let cluster = Cluster::up("backup-false-age", 1);
-    let endpoint = &cluster.endpoints()[0];
-    let age = cluster.dir.join("age");
-    for script in
-        ["cat", "cat >/dev/null", "echo age-encryption.org/v1; head -c 40; cat >/dev/null"]
-    {
-        std::fs::write(&age, format!("#!/bin/sh\n{script}\n")).unwrap();
-        std::fs::set_permissions(&age, PermissionsExt::from_mode(0o700)).unwrap();
-        let mut program = command();
-        program
-            .current_dir(&cluster.dir)
-            .env("PATH", format!("{}:/usr/bin:/bin", text(&cluster.dir)));
-        let save = ["--endpoints", endpoint, "snapshot", "save", "--encrypt-to=age1x", "saved"];
-        let rejected = output(program, &save);
-        assert!(
-            rejected.err.contains("did not write a complete encrypted file"),
-            "{script}: {rejected:?}"
-        );
-        assert!(["saved", "saved.part"].iter().all(|it| !cluster.dir.join(it).exists()));
-    }
 }

@@ -292,7 +292,7 @@ fn full_backup_restores_users_and_a_restore_without_them_disables_auth() {
     for (name, backup, flags, user) in [
         ("with", &backups[0], &[][..], "root:old"),
         ("without", &backups[0], &["--without-users"][..], ""),
-        ("one", &backups[1], &[][..], ""),
+        ("one", &backups[1], &[][..], "root:old"),
     ] {
         let data = dir.join(name);
         let restore =

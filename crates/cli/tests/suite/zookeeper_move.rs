@@ -76,6 +76,14 @@ impl Machine {
         fs::remove_dir_all(self.dir.join(directory)).unwrap();
     }
 
+    /// Deletes the node's data, and the notes that would keep it from starting empty.
+    fn start_over(&self) {
+        self.remove_all("data/trimaran");
+        for note in NOTES {
+            fs::remove_file(self.dir.join(note)).unwrap();
+        }
+    }
+
     fn rename(&self, from: &str, to: &str) {
         let to = self.dir.join(to);
         fs::create_dir_all(to.parent().unwrap()).unwrap();
@@ -322,7 +330,7 @@ fn a_node_that_starts_empty_writes_a_fence_and_rejects_data_that_appears_later()
     assert!(machine.has(FENCE) && NOTES.iter().all(|it| machine.has(it)));
     assert_eq!(machine.names("logs"), ["version-2"]);
     // Neither the fence nor the empty snapshot written by a startup script counts as data.
-    machine.remove_all("data/trimaran");
+    machine.start_over();
     drop(machine.start());
     machine.empty();
     machine.write("data/version-2/snapshot.0", golden("snapshot.0"));
@@ -532,6 +540,6 @@ fn the_empty_snapshot_needs_no_import() {
     machine.write("data/version-2/snapshot.0", golden("snapshot.0"));
     drop(machine.start());
     // The empty snapshot used to count as data after it had been moved aside.
-    fs::remove_dir_all(machine.dir.join("data/trimaran")).unwrap();
+    machine.start_over();
     drop(machine.start());
 }

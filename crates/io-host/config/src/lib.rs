@@ -82,6 +82,8 @@ pub struct ServerConfig {
     /// True if `--insecure` is set, meaning that the operator trusts the network. This allows
     /// unauthenticated listeners, but does not grant any permissions.
     pub trusts_network: bool,
+    /// True if the node may join an encrypted cluster without a master key.
+    pub allows_plaintext: bool,
     /// TLS settings for client connections.
     pub client_tls: Option<tls::Options>,
     /// Whether the common name in a verified client certificate is used as the username.
@@ -438,6 +440,7 @@ impl ServerConfig {
             consul: ConsulConfig::default(),
             access: AccessConfig::default(),
             trusts_network: false,
+            allows_plaintext: false,
             client_tls: None,
             client_cert_auth: false,
             trusted_proxies: Vec::new(),

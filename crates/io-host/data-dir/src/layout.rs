@@ -5,11 +5,12 @@
 //! DIR/member/snap/db/       the node's files; etcd expects a file here, so it cannot start
 //! DIR/member/wal/README     created once the node has an identity
 //! DIR/member/trimaran.sock  the administration socket
+//! DIR/member/root-password.id  identifies the password that --root-password-file has matched
 //! DIR/agent/                registrations with the node's agent
 //! ```
 
 use crate::error::{DirectoryError, LayoutError};
-use crate::zookeeper::{VERSION_2, files_of};
+use crate::zookeeper::{Mount, VERSION_2, files_of};
 use node::lane::boot::{IDENTITY_FILE, is_own_file};
 use rustix::fs::{Access, AtFlags, CWD, RenameFlags, accessat, renameat_with};
 use rustix::io::Errno;
@@ -44,6 +45,12 @@ const CONSUL_MARKERS: [&str; 2] = ["raft/raft.db", "raft/wal"];
 #[must_use]
 pub fn files_in(data_dir: &Path) -> PathBuf {
     data_dir.join(FILES)
+}
+
+/// Returns the path of the file that records which root password the member was last given.
+#[must_use]
+pub fn root_password_record(data_dir: &Path) -> PathBuf {
+    data_dir.join(MEMBER).join("root-password.id")
 }
 
 /// Returns the path of the administration socket for a data directory. It is inside `member` so
@@ -179,10 +186,32 @@ pub fn mark_initialized(data_dir: &Path) -> io::Result<()> {
 pub(super) fn remove(data_dir: &Path) {
     let _ = fs::remove_file(data_dir.join(MARKER));
     let _ = fs::remove_file(admin_socket(data_dir));
+    let _ = fs::remove_file(root_password_record(data_dir));
     for folder in [FILES, "member/snap", LOG, MEMBER] {
         // Ignore errors, since the directory may contain other files or be a mount point.
         let _ = fs::remove_dir(data_dir.join(folder));
     }
+}
+
+/// Checks that [`exchange`] can swap the node in `data_dir` with one in a subdirectory, and that the
+/// new files would then be on the same volume as the old ones.
+pub fn check_exchange(data_dir: &Path) -> io::Result<()> {
+    let files = files_in(data_dir);
+    let mut below = files.ancestors().take_while(|it| *it != data_dir);
+    if below.any(Path::is_symlink) || Mount::of(&files) != Mount::of(data_dir) {
+        return Err(io::Error::other(format!("{FILES} is behind a symlink or a mount point")));
+    }
+    let probes = [".exchange-1", ".exchange-2"].map(|it| data_dir.join(it));
+    let [one, other] = &probes;
+    let outcome = probes.iter().try_for_each(|it| create(it)).and_then(|()| {
+        renameat_with(CWD, one, CWD, other, RenameFlags::EXCHANGE).map_err(|why| {
+            io::Error::other(format!("the file system cannot swap directories atomically: {why}"))
+        })
+    });
+    for probe in &probes {
+        let _ = fs::remove_dir(probe);
+    }
+    outcome
 }
 
 /// Atomically swaps the `member` subdirectories of two data directories.

@@ -21,6 +21,6 @@ pub use fence::BEFORE_TRIMARAN;
 pub use identity::{awaits_peers, is_restored_alone, name_in, origin_in};
 pub use import_record::ImportRecord;
 pub use layout::{
-    AGENT, SOCKET_NAME, admin_socket, can_append, can_create, check, exchange, files_in, has_node,
-    mark_initialized,
+    AGENT, SOCKET_NAME, admin_socket, can_append, can_create, check, check_exchange, exchange,
+    files_in, has_node, mark_initialized, root_password_record,
 };

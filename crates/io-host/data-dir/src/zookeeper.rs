@@ -150,19 +150,21 @@ impl Directories {
     /// ZooKeeper keeps all of its data in `version-2`, so a container may persist only that
     /// directory. The node's data would then be lost with the container. This is true even if
     /// `dataDir` is also a mount point, because images declare it as an anonymous volume, which a
-    /// new container does not inherit.
+    /// new container does not inherit. A symlink counts as a volume, wherever it points today.
     pub fn check_volume(&self, data_dir: &Path) -> Result<(), DirectoryError> {
         let Some(parent) = self.snapshots.parent() else { return Ok(()) };
         let data_dir = absolute(data_dir);
         let outer = Mount::of(parent);
-        if !data_dir.starts_with(parent)
-            || Mount::of(&self.snapshots) == outer
-            || Mount::of(&data_dir) != outer
+        let is_separate = |path: &Path| {
+            let mut below_parent = path.ancestors().take_while(|it| *it != parent);
+            Mount::of(path) != outer || below_parent.any(Path::is_symlink)
+        };
+        if !data_dir.starts_with(parent) || !is_separate(&self.snapshots) || is_separate(&data_dir)
         {
             return Ok(());
         }
         let why = format!(
-            "this directory is a separate volume, but Trimaran stores its data outside it, in \
+            "this directory is a separate volume or a symlink, but Trimaran stores its data outside it, in \
              {data_dir}. That data would be lost if the container were recreated\n  \
              try: mount the volume at {parent}, with its files in a version-2 subdirectory\n  \
              or: set TRIMARAN_DATA_DIR={volume}/trimaran, for both the import and the server\n  \
@@ -193,7 +195,7 @@ impl Directories {
 
 /// Identifies a mount.
 #[derive(PartialEq, Eq)]
-enum Mount {
+pub(crate) enum Mount {
     /// The kernel's mount ID, which also distinguishes two bind mounts of one file system.
     Id(u64),
     /// The device number, on kernels before Linux 5.8 and on other systems.
@@ -203,7 +205,7 @@ enum Mount {
 impl Mount {
     /// Returns the mount that contains `path`, or that would contain it if it were created. Follows
     /// symlinks.
-    fn of(path: &Path) -> Option<Self> {
+    pub(crate) fn of(path: &Path) -> Option<Self> {
         let existing = path.ancestors().find(|it| it.exists())?;
         let device = || existing.metadata().ok().map(|it| Self::Device(it.dev()));
         platform::mount_id(existing).map(Self::Id).or_else(device)

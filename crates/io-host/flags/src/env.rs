@@ -1,6 +1,13 @@
 //! Resolves options from environment variables. `TRIMARAN_*` variables take precedence over their
 //! etcd equivalents.
 
+/// The options, other than a server's, whose `TRIMARAN_*` variables our commands read or set. The
+/// last three belong to the development tools.
+pub const OTHER_COMMANDS_OPTIONS: &str = "auth-jwt-token cacert cert cluster command-timeout debug \
+    dial-timeout doctor endpoints fence hex insecure-discovery insecure-skip-tls-verify \
+    insecure-transport keepalive-time keepalive-timeout key keyspace lock-guard max-recv-bytes \
+    password session-file socket user write-out etcd mutant program";
+
 /// A source of environment variables. Tests can substitute their own.
 pub trait Environment {
     /// Returns the value of a variable. An empty variable is treated as unset.

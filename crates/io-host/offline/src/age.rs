@@ -1,12 +1,15 @@
-//! Encrypts and decrypts backups by piping them through the `age` tool
-//! (docs/design/security.md). Plaintext is never written to disk.
+//! Encrypts and decrypts backups in the age format (docs/design/security.md). Plaintext is never
+//! written to disk.
 
 use super::reading::{Backup, BackupFault, fault, unfit};
+use ::age::armor::ArmoredReader;
+use ::age::cli_common::{StdinGuard, read_identities, read_recipients};
+use ::age::stream::StreamWriter;
+use ::age::{Decryptor, Encryptor};
 use std::fs::File;
 use std::io::{self, PipeWriter, Read, Write};
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::path::Path;
 use std::thread::{self, JoinHandle};
 
 /// The magic bytes of the binary and ASCII-armored formats.
@@ -17,54 +20,6 @@ pub(super) fn is_encrypted(path: &Path) -> bool {
     let mut start = [0; 32];
     let read = File::open(path).and_then(|file| file.read_exact_at(&mut start, 0));
     read.is_ok() && MAGICS.iter().any(|it| start.starts_with(it))
-}
-
-/// A running `age` process, which is killed on drop.
-#[derive(Debug)]
-struct AgeProcess(Child);
-
-impl AgeProcess {
-    fn spawn(command: &mut Command) -> io::Result<Self> {
-        let why = |why| {
-            format!(
-                "failed to run `age`, which is required for encrypted backups: {why}\n  \
-                 try: install the age package"
-            )
-        };
-        command.stderr(Stdio::piped()).spawn().map(Self).map_err(|it| io::Error::other(why(it)))
-    }
-
-    /// Closes the process's stdin and waits for it to exit. On failure, returns the first line of
-    /// its stderr as the error.
-    fn finish(&mut self) -> io::Result<()> {
-        drop(self.0.stdin.take());
-        let mut message = Vec::new();
-        self.0.stderr.as_mut().map(|it| it.read_to_end(&mut message)).transpose()?;
-        let status = self.0.wait()?;
-        if status.success() {
-            return Ok(());
-        }
-        let first = String::from_utf8_lossy(&message).lines().next().map(str::to_owned);
-        Err(io::Error::other(first.unwrap_or_else(|| format!("age failed with {status}"))))
-    }
-}
-
-impl Drop for AgeProcess {
-    fn drop(&mut self) {
-        // Ignore errors, since the process has usually exited already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-/// Reads the plaintext. End of file is only returned once age has authenticated the entire input.
-impl Read for AgeProcess {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        match self.0.stdout.as_mut().map_or(Ok(0), |it| it.read(buffer))? {
-            0 if !buffer.is_empty() => self.finish().map(|()| 0),
-            read => Ok(read),
-        }
-    }
 }
 
 /// Opens a backup for reading. If it is encrypted, it is decrypted with the `identity` file.
@@ -81,16 +36,34 @@ pub(super) fn open(path: &Path, identity: Option<&Path>) -> Result<Box<dyn Read>
          --decrypt`",
         )
     })?;
-    // Check this here, because age would echo the argument in its error message.
+    // The library's error would repeat the argument, which may be the key itself.
     if !identity.exists() {
         return Err(unfit(
             path,
             "--identity must be the path of an existing file that contains the private key",
         ));
     }
-    let mut command = Command::new("age");
-    command.args(["--decrypt", "--identity"]).arg(identity).stdin(file).stdout(Stdio::piped());
-    Ok(Box::new(AgeProcess::spawn(&mut command).map_err(fault(path))?))
+    let files = vec![identity.to_string_lossy().into_owned()];
+    let keys = read_identities(files, None, &mut StdinGuard::new(false))
+        .map_err(|why| unfit(identity, why))?;
+    let plain = Decryptor::new_buffered(ArmoredReader::new(file))
+        .and_then(|it| it.decrypt(keys.iter().map(AsRef::as_ref)));
+    Ok(Box::new(plain.map_err(|why| unfit(path, format!("cannot decrypt the backup: {why}")))?))
+}
+
+/// Creates an encryptor for public keys, or for files that list them.
+fn encryptor(recipients: &[String]) -> io::Result<Encryptor> {
+    // The library's error would repeat the key.
+    if recipients.iter().any(|it| it.to_ascii_uppercase().contains("AGE-SECRET-KEY")) {
+        return Err(io::Error::other(
+            "--encrypt-to expects a public key, but was given a private key",
+        ));
+    }
+    let (files, keys) = recipients.iter().cloned().partition(|it| Path::new(it).is_file());
+    let recipients = read_recipients(keys, files, Vec::new(), None, &mut StdinGuard::new(false))
+        .map_err(|why| io::Error::other(format!("--encrypt-to: {why}")))?;
+    Encryptor::with_recipients(recipients.iter().map(|it| it.as_ref() as _))
+        .map_err(|why| io::Error::other(format!("--encrypt-to: {why}")))
 }
 
 /// A function that verifies a backup, given its path and its plaintext.
@@ -98,12 +71,9 @@ type Verify = fn(&Path, Box<dyn Read>) -> Result<Backup, BackupFault>;
 
 /// Writes an encrypted backup. The writer has no private key to read the file back, so the
 /// plaintext is verified as it is written.
-#[derive(Debug)]
+#[expect(missing_debug_implementations, reason = "it holds the file's key")]
 pub struct EncryptingWriter {
-    age: AgeProcess,
-    /// The path of the output file.
-    path: PathBuf,
-    plain_bytes: u64,
+    output: StreamWriter<File>,
     copy: PipeWriter,
     verifier: JoinHandle<Result<Backup, BackupFault>>,
 }
@@ -115,24 +85,7 @@ impl EncryptingWriter {
         recipients: &[String],
         verify: Verify,
     ) -> io::Result<Self> {
-        let mut command = Command::new("age");
-        command.arg("--encrypt").stdin(Stdio::piped()).stdout(file.try_clone()?);
-        for recipient in recipients {
-            // Check this here, because age would leak the private key in its error message.
-            if recipient.to_ascii_uppercase().contains("AGE-SECRET-KEY") {
-                return Err(io::Error::other(
-                    "--encrypt-to expects a public key, but was given a private key",
-                ));
-            }
-            command
-                .arg(if Path::new(recipient).is_file() {
-                    "--recipients-file"
-                } else {
-                    "--recipient"
-                })
-                .arg(recipient);
-        }
-        let age = AgeProcess::spawn(&mut command)?;
+        let output = encryptor(recipients)?.wrap_output(file.try_clone()?)?;
         let (plain, copy) = io::pipe()?;
         let name = path.to_owned();
         let verifier = thread::spawn(move || {
@@ -142,31 +95,20 @@ impl EncryptingWriter {
             io::copy(&mut &plain, &mut io::sink()).map_err(fault(&name))?;
             verdict
         });
-        Ok(Self { age, path: path.to_owned(), plain_bytes: 0, copy, verifier })
+        Ok(Self { output, copy, verifier })
     }
 
     /// Appends data to the backup.
     pub fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
-        if let Some(Err(why)) = self.age.0.stdin.as_mut().map(|it| it.write_all(bytes)) {
-            return self.age.finish().and(Err(why));
-        }
-        self.plain_bytes += bytes.len() as u64;
+        self.output.write_all(bytes)?;
         self.copy.write_all(bytes)
     }
 
     /// Finishes the file and returns a summary of its contents. Does not sync the file.
     pub fn finish(self) -> io::Result<Backup> {
-        let Self { mut age, path, plain_bytes, copy, verifier } = self;
+        let Self { output, copy, verifier } = self;
         drop(copy);
-        age.finish()?;
-        // Without a private key, only the header and size can be checked. age does not compress, so
-        // the output must be larger than the input.
-        if !is_encrypted(&path) || path.metadata()?.len() <= plain_bytes {
-            return Err(io::Error::other(
-                "age exited successfully, but did not write a complete encrypted file\n  \
-                 try: check the installation with `age --version`",
-            ));
-        }
+        output.finish()?;
         verifier
             .join()
             .map_err(|_| io::Error::other("failed to verify the backup"))?

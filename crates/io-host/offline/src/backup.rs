@@ -75,6 +75,8 @@ pub struct Restored {
     pub cluster: ClusterId,
     /// True if authentication was enabled in the old cluster but is disabled in the new one.
     pub lost_users: bool,
+    /// True if the new cluster is closed.
+    pub is_closed: bool,
 }
 
 /// Verifies an entire backup and returns its summary. An encrypted backup requires `identity`, the
@@ -167,7 +169,7 @@ pub(super) fn read_etcd(
     let index = database.applied;
     let bytes = database.bytes;
     let storage_version = Some(database.storage_version.clone());
-    let had_users = database.is_auth_enabled();
+    let had_users = database.is_auth_enabled() || database.from_closed;
     let from_encrypted = database.from_encrypted;
     let corrupt =
         "etcd had an active CORRUPT alarm, which means that its members had inconsistent data.";
@@ -255,9 +257,8 @@ pub fn restore(
     let target = Target { config, master_keys };
     let directory = NewDirectory::begin(&config.data_dir)?;
     let disk = &mut RealDisk::of_new(&directory);
-    let (importer, backup, had_users) = if is_of_zookeeper {
-        let (importer, backup) = import_zookeeper(path, selection, &target, disk, progress)?;
-        (importer, backup, false)
+    let (importer, backup) = if is_of_zookeeper {
+        import_zookeeper(path, selection, &target, disk, progress)?
     } else if is_etcd(path) {
         let EtcdContents { mut backup, machine, users, had_users, from_encrypted } =
             read_etcd(path, selection, progress)?;
@@ -271,15 +272,22 @@ pub fn restore(
         let mut importer = Importer::begin(disk, &options)?;
         backup.remarks.extend(quota_remark(config, machine.bytes_held()));
         importer.add_etcd(disk, machine, users)?;
-        (importer, backup, had_users && !selection.users)
+        if had_users {
+            importer.mark_protected();
+        }
+        (importer, backup)
     } else {
-        let (importer, backup) = import_own(path, selection, &target, disk, progress)?;
-        (importer, backup, false)
+        import_own(path, selection, &target, disk, progress)?
     };
     progress(Stage::Verifying);
     let imported = importer.finish(disk)?;
     directory.finish()?;
-    Ok(Restored { backup, cluster: imported.cluster, lost_users: imported.lost_users || had_users })
+    Ok(Restored {
+        backup,
+        cluster: imported.cluster,
+        lost_users: imported.lost_users,
+        is_closed: imported.is_closed,
+    })
 }
 
 /// The member that a data directory is being restored for.

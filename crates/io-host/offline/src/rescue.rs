@@ -27,6 +27,15 @@ pub enum RescueFault {
     /// A directory could not be read, possibly because its node is still running.
     #[error("{0}")]
     Directory(#[from] DirectoryError),
+    /// The old and the new data cannot be swapped in this directory.
+    #[error("nothing was changed: cannot recover {} in place: {why}\n  \
+         try: use --into NEW-DIR instead of --in-place", path.display())]
+    NotInPlace {
+        /// The data directory.
+        path: PathBuf,
+        /// The obstacle.
+        why: std::io::Error,
+    },
     /// The directories cannot be combined into a new cluster.
     #[error("{0}")]
     Rescue(RescueError),
@@ -57,6 +66,11 @@ pub fn look(
 /// Plans a recovery, reporting what it would keep and lose for each keyspace and shard.
 pub fn choose(survivors: &[Survivor]) -> Result<RescuePlan, RescueFault> {
     rescue::choose(survivors).map_err(RescueFault::Rescue)
+}
+
+/// Checks that [`exchange`] will work for a data directory and one of its subdirectories.
+pub fn check_exchange(path: &Path) -> Result<(), RescueFault> {
+    data_dir::check_exchange(path).map_err(|why| RescueFault::NotInPlace { path: path.into(), why })
 }
 
 /// Atomically swaps the node data in two data directories, which must be on the same file system.

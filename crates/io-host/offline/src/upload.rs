@@ -33,6 +33,8 @@ pub struct SavedKeyspace {
     service: ServiceKind,
     /// The keyspace's name, partitioning, protocol, quota and groups in the original cluster.
     pub shape: wire::Keyspace,
+    /// The replication factor, if an operator has chosen one.
+    pub chosen_replicas: Option<u32>,
     /// The shards that are present in the backup.
     pub parts: Vec<BackupPart>,
     /// Notes about the backup for the operator, as complete sentences.
@@ -157,6 +159,8 @@ impl SavedKeyspace {
                     if let Some(keyspace) = metadata.keyspaces().all().find(|it| it.name == name) {
                         saved.service = keyspace.service;
                         saved.shape = to_wire(keyspace.clone());
+                        saved.chosen_replicas =
+                            (!keyspace.has_automatic_replicas).then_some(saved.shape.replicas);
                     }
                 }
                 Found::Chunk(_) | Found::End(_) => {}

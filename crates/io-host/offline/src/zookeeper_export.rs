@@ -13,6 +13,7 @@ use node::state::machine::GroupMachine;
 use recovery::zk::Export;
 use std::fs::{self, File};
 use std::io::Write;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 use zookeeper::Mode;
 
@@ -176,7 +177,7 @@ fn write(export: &Export, target: &Directories) -> Result<PathBuf, BackupFault> 
     let mut made = Vec::new();
     let write_all = || {
         for (path, content) in files {
-            let mut file = File::create_new(&path).map_err(fault(&path))?;
+            let mut file = create_private(&path).map_err(fault(&path))?;
             made.push(path.clone());
             file.write_all(&content).and_then(|()| file.sync_all()).map_err(fault(&path))?;
         }
@@ -200,4 +201,15 @@ fn write(export: &Export, target: &Directories) -> Result<PathBuf, BackupFault> 
         let _ = fs::remove_file(path);
     }
     outcome.map(|()| snapshot)
+}
+
+/// Creates a file that only its owner can read, since it holds every znode and ACL digest. If root
+/// runs the export, the file goes to the owner of its directory, who runs ZooKeeper.
+fn create_private(path: &Path) -> std::io::Result<File> {
+    let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+    if let Some(directory) = path.parent().filter(|_| rustix::process::geteuid().is_root()) {
+        let owner = directory.metadata()?;
+        fchown(&file, Some(owner.uid()), Some(owner.gid()))?;
+    }
+    Ok(file)
 }

@@ -80,6 +80,19 @@ pub enum ServerError {
     /// The node cannot boot from this data directory and configuration.
     #[error("cannot start: {0}")]
     Boot(BootError),
+    /// The data directory is damaged, and there is no other voter to repair it from.
+    #[error(
+        "cannot start: {what}\n  \
+         try: restore the damaged files or a backup; or, to see what can be salvaged: trimaran \
+         recover quorum {}",
+        path.display()
+    )]
+    Damaged {
+        /// The path of the data directory.
+        path: PathBuf,
+        /// A description of the damage.
+        what: String,
+    },
     /// The disk failed while the node was serving. The operation is never retried.
     #[error("stopped acknowledging writes because the disk failed: {0}")]
     Disk(DiskError),

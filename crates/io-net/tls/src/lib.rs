@@ -11,6 +11,7 @@ mod error;
 pub mod issue;
 
 pub use certificate::Certificate;
+pub use certificate::revocations::Revoked;
 pub use config::files::{Files, KeyPair};
 pub use config::options::{Options, Role};
 pub use config::password::{Password, Passwords};

@@ -90,6 +90,9 @@ pub enum BootstrapMode {
     /// `existing`.
     #[default]
     Listed,
+    /// Like `Listed` with this node as the only member, but fail at the point where that would
+    /// bootstrap. This is the default without `--init` if other machines could join the cluster.
+    Uninitialized,
     /// Like `Listed`, but only while [`Lookup::is_signalled`] is true. Selected by
     /// `--bootstrap-signal`, if `--initial-cluster` lists this node.
     OnSignal,
@@ -116,6 +119,14 @@ pub enum BootstrapMode {
     /// Bootstrap only if another server includes this node in its list of initial members. This is
     /// the mode of a Consul server that has none of `-bootstrap`, `-dev` and `-bootstrap-expect`.
     Invited,
+}
+
+impl BootstrapMode {
+    /// Returns true if the flags describe a new cluster and name no other one to join.
+    #[must_use]
+    pub const fn is_listed(self) -> bool {
+        matches!(self, Self::Listed | Self::Uninitialized)
+    }
 }
 
 impl BootstrapMode {

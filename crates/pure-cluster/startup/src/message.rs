@@ -67,13 +67,18 @@ pub struct Question {
     /// name or address.
     #[prost(string, tag = "10")]
     pub name: String,
-    /// The secrets of the Consul tokens that the sender presents with `wants_to_join`. The drivers
+    // Tag 11 is reserved.
+    /// Proofs that the sender has Consul tokens, which it presents with `wants_to_join`. The drivers
     /// attach and verify them, so the state machine only sees an [`AclProof`].
-    #[prost(string, repeated, tag = "11")]
-    pub acl_tokens: Vec<String>,
+    #[prost(bytes = "bytes", repeated, tag = "12")]
+    pub token_proofs: Vec<Bytes>,
+    /// True if the sender has no data yet, and would store it in plaintext without the operator's
+    /// consent. Set and checked by the drivers.
+    #[prost(bool, tag = "13")]
+    pub lacks_key: bool,
 }
 
-/// The result of the driver's verification of [`Question::acl_tokens`].
+/// The result of the driver's verification of [`Question::token_proofs`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AclProof {
     /// None of the tokens is known to have sufficient permissions.
@@ -129,6 +134,12 @@ pub struct QueryResponse {
     /// repeated in `rejection`, because release 0.1 only displays that field.
     #[prost(string, tag = "13")]
     pub hint: String,
+    /// Whether the responder encrypts its data at rest, if it is a running member that reports this.
+    #[prost(bool, optional, tag = "14")]
+    pub is_encrypted: Option<bool>,
+    /// True if the querying node must stop, because it was rejected for [`Question::lacks_key`].
+    #[prost(bool, tag = "15")]
+    pub requires_key: bool,
 }
 
 /// A description of a process. It is included in queries, responses and connection handshakes.

@@ -286,6 +286,13 @@ mutants! {
     // Recovery from quorum loss.
     /// Quorum recovery ignores quarantined logs.
     QuarantinedLogIgnored,
+    /// A new keyspace or the initial data of a new shard stays in the log until the next regular
+    /// checkpoint, so one damaged record loses it.
+    MilestoneNotCheckpointed,
+    /// A member deletes the old shards of a rebuilt keyspace before it has the new ones.
+    OldShardsDeletedAtSwitch,
+    /// A restore lowers each replication factor to the number of initial members.
+    RestoreLowersReplicas,
     /// Quorum recovery ignores the records after a damaged record, even if a checkpoint covers the
     /// damage.
     RecordsAfterDamageIgnored,

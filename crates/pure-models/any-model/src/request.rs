@@ -128,6 +128,10 @@ impl contract::Command for Command {
         each!(Command(it) = self => it.upgrade(version));
     }
 
+    fn confine(&mut self, writable: &mut dyn FnMut() -> Vec<model::KeyRange>) {
+        each!(Command(it) = self => it.confine(writable));
+    }
+
     fn needed_space(&self) -> LogSpace {
         each!(Command(it) = self => it.needed_space())
     }

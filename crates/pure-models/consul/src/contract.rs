@@ -2,7 +2,7 @@
 
 use crate::key;
 use crate::presence::{AgentRun, Update};
-use crate::request::{Action, Command, Op, Query, Read, Target, Verb};
+use crate::request::{Action, Command, Op, Query, Read, RowRange, Target, Verb};
 use crate::response::{Failure, Rejection, Response, sizes_of};
 pub use crate::state::Change;
 use crate::state::{Data, ROW_COST, acl, growth, read, validate};
@@ -296,8 +296,32 @@ impl contract::Command for Command {
         }
     }
 
+    fn confine(&mut self, writable: &mut dyn FnMut() -> Vec<KeyRange>) {
+        // An agent's reports are exempt, since a session is meant to end when its check fails.
+        let affects_sessions = match &self.action {
+            Action::Txn { ops, .. } => ops.iter().any(|op| {
+                op.verb == Verb::Lock
+                    || op.verb.writes() && !matches!(op.target, Target::Pair { .. })
+            }),
+            Action::DestroySession(_)
+            | Action::Replace(_)
+            | Action::Leave(_)
+            | Action::ForceLeave { .. } => true,
+            _ => false,
+        };
+        let range = |keys| match keys {
+            KeyRange::One(start) => {
+                RowRange { end: Some([&start[..], &[0]].concat().into()), start }
+            }
+            KeyRange::From(start) => RowRange { start, end: None },
+            KeyRange::Span { start, end } => RowRange { start, end: Some(end) },
+        };
+        self.writable = affects_sessions.then(|| writable().into_iter().map(range).collect());
+    }
+
     fn since(&self) -> Version {
         match &self.action {
+            _ if self.writable.is_some() => Version::V4,
             Action::Bootstrap { token, .. }
             | Action::CloneToken { token, .. }
             | Action::SetToken { token, .. }

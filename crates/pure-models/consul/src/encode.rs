@@ -6,7 +6,7 @@ use crate::acl::{
 };
 use crate::catalog::{Check, Endpoint, Health, Monitor, Node, Service};
 use crate::presence::{AgentRun, Enrollment, HeartbeatContext, Liveness, Presence, Report, Update};
-use crate::request::{Action, Command, Op, Query, Read, Target, Verb};
+use crate::request::{Action, Command, Op, Query, Read, RowRange, Target, Verb};
 use crate::response::{Failure, Rejection, Response};
 use crate::row::{Event, Pair, Row, Session, Value};
 use crate::uuid::Uuid;
@@ -39,7 +39,35 @@ record!(Endpoint { address, port });
 record!(Rule { resource, is_prefix, name, grant });
 record!(AclPolicy { id, name, description, text, rules });
 record!(AclRole { id, name, description, policies, service_identities, node_identities });
-record!(Command { token, action });
+record!(RowRange { start, end });
+
+/// Introduces [`Command::writable`]. It is not a tag of the token, so all other commands keep the
+/// encoding of cluster version 3.
+const TAG_CONFINED: u8 = 2;
+
+impl base::codec::Codec for Command {
+    fn put(&self, out: &mut Vec<u8>) {
+        if let Some(writable) = &self.writable {
+            out.push(TAG_CONFINED);
+            writable.put(out);
+        }
+        self.token.put(out);
+        self.action.put(out);
+    }
+
+    fn take(reader: &mut Reader) -> base::codec::Read<Self> {
+        let mut writable = None;
+        if reader.clone().u8() == Ok(TAG_CONFINED) {
+            reader.u8()?;
+            writable = Some(Codec::take(reader)?);
+        }
+        Ok(Self { token: Codec::take(reader)?, action: Codec::take(reader)?, writable })
+    }
+
+    fn footprint(&self) -> usize {
+        self.token.footprint() + self.action.footprint() + self.writable.footprint()
+    }
+}
 record!(Query { token, read });
 record!(Op { verb, index, target });
 record!(Report { id, status, output });

@@ -30,7 +30,7 @@ pub use catalog::{
 };
 pub use contract::{Change, Policy, WatchFilter};
 pub use presence::{AgentRun, Enrollment, HeartbeatContext, Liveness, Presence, Report, Update};
-pub use request::{Action, Command, Op, Query, Read, Target, Verb};
+pub use request::{Action, Command, Op, Query, Read, RowRange, Target, Verb};
 pub use response::{Failure, Instance, Rejection, Response};
 pub use row::{Event, Pair, Row, Session, Value};
 pub use state::acl::Permit;

@@ -20,6 +20,42 @@ pub struct Command {
 
     /// The action to perform.
     pub action: Action,
+
+    /// If set, the command is denied if it would change a pair outside these ranges. Ending a
+    /// session releases or deletes its pairs, which a Trimaran user may not be allowed to write.
+    pub writable: Option<Vec<RowRange>>,
+}
+
+/// A range of row keys.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RowRange {
+    /// The first key.
+    pub start: Bytes,
+    /// The first key after the range, or `None` if it has no end.
+    pub end: Option<Bytes>,
+}
+
+impl RowRange {
+    /// Returns true if the range contains `key`.
+    #[must_use]
+    pub fn contains(&self, key: &[u8]) -> bool {
+        *self.start <= *key && self.end.as_deref().is_none_or(|end| key < end)
+    }
+}
+
+impl Action {
+    /// Returns the ID by which the client has named a token, a policy or a role.
+    #[must_use]
+    pub fn acl_id(&self) -> Option<Uuid> {
+        match self {
+            Self::DeleteToken(id) | Self::DeletePolicy(id) | Self::DeleteRole(id) => Some(*id),
+            Self::SetToken { token, .. } => Some(token.accessor),
+            Self::CloneToken { original, .. } => Some(*original),
+            Self::SetPolicy { policy, is_update: true } => Some(policy.id),
+            Self::SetRole { role, is_update: true } => Some(role.id),
+            _ => None,
+        }
+    }
 }
 
 /// The action performed by a command. `Members` and the variants after it can only be sent by
@@ -239,7 +275,7 @@ pub enum Read {
 impl From<Action> for Command {
     /// Creates a command without a token.
     fn from(action: Action) -> Self {
-        Self { token: None, action }
+        Self { token: None, action, writable: None }
     }
 }
 

@@ -140,7 +140,9 @@ impl Response {
         self.failures.first().map(|failure| &failure.why)
     }
 
-    pub(crate) fn rejected(revision: Revision, why: Rejection) -> Self {
+    /// Creates the response to a request that has failed as a whole.
+    #[must_use]
+    pub fn rejected(revision: Revision, why: Rejection) -> Self {
         Self { revision, index: revision, failures: why.into(), ..Self::default() }
     }
 }

@@ -66,6 +66,11 @@ pub trait Command: Operation {
     /// by sending the older variant.
     fn upgrade(&mut self, _version: Version) {}
 
+    /// Makes the command fail if it would change a key outside the ranges that `writable` returns.
+    /// Only needed for commands whose effects depend on the state, and so cannot be authorized in
+    /// advance. Requires cluster version 4.
+    fn confine(&mut self, _writable: &mut dyn FnMut() -> Vec<KeyRange>) {}
+
     /// Returns the class of log space that this command requires. This must be [`LogSpace::Writes`]
     /// if the command could ever store data.
     fn needed_space(&self) -> LogSpace;

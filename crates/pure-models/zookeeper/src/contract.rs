@@ -59,7 +59,7 @@ impl DataModel for Data {
 
     fn growth(&self, command: &Command) -> u64 {
         match command {
-            Command::Write { .. } | Command::WriteQuotas { .. } => {
+            Command::Write { .. } | Command::WriteQuotas { .. } | Command::WriteQuotasV4 { .. } => {
                 command.ops().map(|op| self.growth_of(op) as u64).sum()
             }
             // Sessions are exempt from the quota, since clients need a session to delete data. They
@@ -150,8 +150,10 @@ fn need_span(need: &mut dyn FnMut(Need), stem: &[u8], [first, end]: [&[u8]; 2], 
 
 impl Operation for Command {
     fn each_need(&self, need: &mut dyn FnMut(Need)) {
-        if !matches!(self, Self::Write { .. } | Self::WriteQuotas { .. })
-            && !contract::Command::precedes_login(self)
+        if !matches!(
+            self,
+            Self::Write { .. } | Self::WriteQuotas { .. } | Self::WriteQuotasV4 { .. }
+        ) && !contract::Command::precedes_login(self)
         {
             need(Need::Node);
         }
@@ -165,7 +167,7 @@ impl Operation for Command {
                 (_, None) => {}
             }
         }
-        if matches!(self, Self::WriteQuotas { .. }) {
+        if matches!(self, Self::WriteQuotas { .. } | Self::WriteQuotasV4 { .. }) {
             // A quota can block every write to its subtree, so changing it requires write access to
             // the whole subtree.
             for top in self.ops().filter_map(Op::quota_subtree) {
@@ -206,7 +208,9 @@ impl contract::Command for Command {
             (_, Some(Op::Delete { .. }), None) => "delete",
             (_, Some(Op::SetData { .. }), None) => "setData",
             (_, Some(Op::SetAcl { .. }), None) => "setACL",
-            (Self::Write { .. } | Self::WriteQuotas { .. }, ..) => "multi",
+            (Self::Write { .. } | Self::WriteQuotas { .. } | Self::WriteQuotasV4 { .. }, ..) => {
+                "multi"
+            }
             (Self::Connect { .. }, ..) => "connect",
             (Self::Close { .. }, ..) => "closeSession",
             _ => "housekeeping",
@@ -225,6 +229,7 @@ impl contract::Command for Command {
         match self {
             Self::Write { .. } => self.ops().map(of_op).fold(Version::V1, Version::max),
             Self::WriteQuotas { .. } => self.ops().map(of_op).fold(Version::V3, Version::max),
+            Self::WriteQuotasV4 { .. } => self.ops().map(of_op).fold(Version::V4, Version::max),
             Self::Connect { .. }
             | Self::Close { .. }
             | Self::Expire { .. }
@@ -239,11 +244,13 @@ impl contract::Command for Command {
             && self.ops().any(|op| op.quota_subtree().is_some())
             && let Self::Write { session, credentials, time_ms, transactions } = self
         {
-            *self = Self::WriteQuotas {
-                session: *session,
-                credentials: Arc::clone(credentials),
-                time_ms: *time_ms,
-                transactions: core::mem::take(transactions),
+            let session = *session;
+            let time_ms = *time_ms;
+            let credentials = Arc::clone(credentials);
+            let transactions = core::mem::take(transactions);
+            *self = match version >= Version::V4 {
+                true => Self::WriteQuotasV4 { session, credentials, time_ms, transactions },
+                false => Self::WriteQuotas { session, credentials, time_ms, transactions },
             };
         }
     }

@@ -50,6 +50,7 @@ variants! { Command {
     6 => Clean,
     7 => Configure { text, after },
     8 => WriteQuotas { session, credentials, time_ms, transactions },
+    9 => WriteQuotasV4 { session, credentials, time_ms, transactions },
 } }
 
 variants! { Op {

@@ -50,6 +50,14 @@ pub enum Command {
         time_ms: i64,
         transactions: Vec<Vec<Op>>,
     },
+    /// Like [`Command::WriteQuotas`], but a subtree's administrator can also change the quota znodes
+    /// that are older than the subtree. It replaces that command from cluster version 4 on.
+    WriteQuotasV4 {
+        session: Attachment,
+        credentials: Credentials,
+        time_ms: i64,
+        transactions: Vec<Vec<Op>>,
+    },
     /// Expires sessions. See [`model::session::SessionChange::Expire`].
     Expire { ids: Vec<i64> },
     /// Records session renewals. See [`model::session::SessionChange::Renew`].
@@ -233,9 +241,9 @@ impl Op {
 impl Command {
     pub(crate) fn ops(&self) -> impl Iterator<Item = &Op> {
         let all = match self {
-            Self::Write { transactions, .. } | Self::WriteQuotas { transactions, .. } => {
-                &transactions[..]
-            }
+            Self::Write { transactions, .. }
+            | Self::WriteQuotas { transactions, .. }
+            | Self::WriteQuotasV4 { transactions, .. } => &transactions[..],
             _ => &[],
         };
         all.iter().flatten()

@@ -57,6 +57,9 @@ spec:
             {{- if .Values.encryption.existingSecret }}
             - --encryption-key-file=/etc/trimaran/encryption/master.key
             {{- end }}
+            {{- if .Values.restore.identitySecret }}
+            - --identity=/etc/trimaran/identity/key.txt
+            {{- end }}
           resources: {{ toJson .Values.resources }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/trimaran}
@@ -64,11 +67,18 @@ spec:
             {{- if .Values.encryption.existingSecret }}
             - {name: encryption, mountPath: /etc/trimaran/encryption, readOnly: true}
             {{- end }}
+            {{- if .Values.restore.identitySecret }}
+            - {name: identity, mountPath: /etc/trimaran/identity, readOnly: true}
+            {{- end }}
       volumes:
         - name: data
           persistentVolumeClaim: {claimName: data-{{ $name }}-0}
         - name: backups
           persistentVolumeClaim: {claimName: {{ .Values.restore.existingClaim | quote }}, readOnly: true}
+        {{- with .Values.restore.identitySecret }}
+        - name: identity
+          secret: {secretName: {{ . | quote }}, defaultMode: 0440}
+        {{- end }}
         {{- with .Values.encryption.existingSecret }}
         - name: encryption
           secret: {secretName: {{ . | quote }}, defaultMode: 0440}

@@ -139,3 +139,17 @@ impl ClientOptions {
         self.0.iter().map(|(name, value)| line(name, value)).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use flags::env::{FixedEnv, OTHER_COMMANDS_OPTIONS};
+
+    #[test]
+    fn a_server_accepts_the_variable_of_every_client_option() {
+        let options = ClientOptions::resolve(&ClientArgs::default(), &FixedEnv(&[]));
+        let accepted =
+            Vec::from_iter(OTHER_COMMANDS_OPTIONS.split_whitespace().chain(SERVER_OPTIONS));
+        assert_eq!(options.0.keys().find(|it| !accepted.contains(it)), None);
+    }
+}

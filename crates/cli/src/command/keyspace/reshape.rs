@@ -28,6 +28,9 @@ const BYTES_PER_SECOND: u64 = 30 << 20;
 pub(super) async fn run(args: &KeyspaceSetArgs, context: &ClientContext) -> Result<(), Failure> {
     let KeyspaceSetArgs { name, quota, consent, .. } = args;
     let mut quota = *quota;
+    if let Some(bytes) = quota.filter(|_| !consent.yes) {
+        check_quota(args, bytes, context).await?;
+    }
     if args.shards.is_some() || args.protocol.is_some() || args.partition.is_some() {
         if name == "default" {
             return Err(Failure::arguments(
@@ -68,6 +71,24 @@ pub(super) async fn run(args: &KeyspaceSetArgs, context: &ClientContext) -> Resu
     }
     let Some(bytes) = quota else { return Ok(()) };
     set_quota(name, bytes, context).await
+}
+
+/// Rejects a lower quota that may stop writes.
+async fn check_quota(
+    args: &KeyspaceSetArgs,
+    bytes: u64,
+    context: &ClientContext,
+) -> Result<(), Failure> {
+    let KeyspaceSetArgs { name, shards, partition, .. } = args;
+    let status = status_after_elections(name, context).await?;
+    let is_redistributed = shards.is_some() || partition.is_some();
+    if status.keyspace(name).is_none_or(|it| status.fits_quota(it, bytes, is_redistributed)) {
+        return Ok(());
+    }
+    Err(Failure::error(format!(
+        "nothing was changed: {name} may not fit in this quota, in which case it would reject \
+         puts\n  try: check its size with `trimaran keyspace show {name}`, or add --yes to proceed"
+    )))
 }
 
 /// Plans the rebuild. Returns `None` if the keyspace already has the requested layout.

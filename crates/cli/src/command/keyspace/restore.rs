@@ -33,19 +33,16 @@ pub(in crate::command) async fn run(
         ));
     }
     let saved = find(&args.from, &args.decryption, &args.name, name)?;
-    if let Some(number) = saved.missing().first() {
-        return Err(Failure::error(format!(
-            "nothing was changed: the backup is missing shard {number} of {}\n  \
-             try: use a complete backup",
-            args.name
-        )));
-    }
+    require_complete(&saved, &args.name)?;
     let scope = UploadScope { past: past(args, &saved)?, only: None };
     let status = status_after_elections(name, context).await?;
     let old = status.keyspace(name);
     old.map(|it| require_leaders(&status, it)).transpose()?;
     let mut shape = shape_of(old.unwrap_or(&saved.shape));
     shape.name.clone_from(name);
+    if old.is_none() {
+        shape.replicas = restored_replicas(&saved, &status, context).await?;
+    }
     let mut plan =
         with_backup(plan_of(Kind::Restore, old.map_or(0, first_group), &args.loss), &saved, &scope);
     // Revisions do not need to be raised under a new name, because no client has seen any yet.
@@ -93,6 +90,29 @@ pub(in crate::command) async fn run(
         return check_space(&order, &status, context).await;
     }
     execute(order, &status, context).await
+}
+
+/// Fails if the backup lacks a shard of the keyspace `name`.
+fn require_complete(saved: &SavedKeyspace, name: &str) -> Result<(), Failure> {
+    match saved.missing().first() {
+        None => Ok(()),
+        Some(number) => Err(Failure::error(format!(
+            "nothing was changed: the backup is missing shard {number} of {name}\n  \
+             try: use a complete backup"
+        ))),
+    }
+}
+
+/// Returns the replica count for a keyspace that the restore creates, or 0 for an automatic one.
+/// Before cluster version 4, it cannot exceed the number of members.
+async fn restored_replicas(
+    saved: &SavedKeyspace,
+    status: &diagnosis::cluster_status::ClusterStatus,
+    context: &ClientContext,
+) -> Result<u32, Failure> {
+    let Some(count) = saved.chosen_replicas else { return Ok(0) };
+    let version = context.client.send(UpgradeStatusRequest {}).await?.cluster_version;
+    Ok(if version >= 4 || count as usize <= status.members.len() { count } else { 0 })
 }
 
 /// Describes the data that will be restored as keyspace `name`, and any problems with the backup.

@@ -1,6 +1,7 @@
 //! Implements `snapshot` and `recover cluster`, which create, inspect and restore backups and
 //! migrate data.
 
+mod destination;
 mod export;
 pub(super) mod fault;
 mod member_commands;
@@ -10,8 +11,8 @@ mod save;
 mod schedule;
 
 use super::cluster::fan_out::{Reached, query_members};
+use crate::args::FileArgs;
 use crate::args::{BackupFileCommand, CtlSnapshotCommand, FileFormat, SaveArgs, SnapshotCommand};
-use crate::args::{FileArgs, RecipientArgs};
 use crate::command::consul;
 use crate::command::context::{ClientContext, KNOWN_KEYSPACES};
 use crate::failure::Failure;
@@ -92,6 +93,7 @@ async fn save(args: &SaveArgs, context: &ClientContext) -> Result<(), Failure> {
     let [path] = &args.words[..] else {
         return Err(Failure::arguments("snapshot save expects one argument <filename>"));
     };
+    destination::require_local(Path::new(path))?;
     let context = &choose_source(context).await?;
     let is_etcdctl = Program::current() == Program::Etcdctl;
     let default = if is_etcdctl { FileFormat::Etcd } else { FileFormat::Trimaran };
@@ -99,7 +101,6 @@ async fn save(args: &SaveArgs, context: &ClientContext) -> Result<(), Failure> {
     let saved = save::save(context, Path::new(path), format, &args.recipients)
         .await
         .map_err(save_failure)?;
-    warn_if_plain(context, &args.recipients).await;
     if saved.warning().is_none() {
         confirm(context, format).await;
     }
@@ -113,22 +114,6 @@ async fn save(args: &SaveArgs, context: &ClientContext) -> Result<(), Failure> {
         write(format!("Server version {}\n", saved.server_version))?;
     }
     warning.map_or(Ok(()), |warning| Err(Failure::interrupted(warning)))
-}
-
-/// Warns if the cluster uses encryption at rest but the backup is unencrypted. Backups do not
-/// inherit the members' encryption.
-async fn warn_if_plain(context: &ClientContext, recipients: &RecipientArgs) {
-    if !recipients.encrypt_to.is_empty() {
-        return;
-    }
-    let listed = context.try_send(&context.client, KNOWN_KEYSPACES).await;
-    if listed.and_then(|it| it.encryption).is_some_and(|it| it.master_key != 0) {
-        note!(
-            "Warning: the cluster encrypts its data at rest, but this backup is not \
-             encrypted.\n  \
-             try: --encrypt-to RECIPIENT"
-        );
-    }
 }
 
 /// Notifies the members that a backup was stored, if it covers all keyspaces. A member that misses

@@ -202,6 +202,18 @@ fn advise(restored: &Restored, count: usize, bump: RevisionBump, path: &Path) {
         note!("Missing from the snapshot, and restored as empty: {}.", shard_names(missing));
     }
     if restored.lost_users {
+        advise_on_users(restored.is_closed);
+    }
+}
+
+/// Prints who can use a restored cluster that lacks the users of the old one.
+fn advise_on_users(is_closed: bool) {
+    if is_closed {
+        note!(
+            "The old cluster had users or was closed. The new one has no users, so it is closed.\n  \
+             try: pass --root-password-file when you first start it, or run `trimaran auth open`"
+        );
+    } else {
         note!(
             "The old cluster had users, but the new one has none. Anyone who can reach it can \
              read and modify data that was only protected by authentication.\n  \

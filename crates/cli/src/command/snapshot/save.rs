@@ -3,12 +3,13 @@
 
 use super::output::BackupOutput;
 use crate::args::{FileFormat, RecipientArgs};
-use crate::command::context::ClientContext;
+use crate::command::context::{ClientContext, KNOWN_KEYSPACES};
 use crate::failure::Failure;
 use crate::output::note;
 use client::{Client, Snapshot};
 use client_core::{CopyAttempt, CopySearch};
 use diagnosis::size::size;
+use flags::Program;
 use offline::backup::{self, Backup, DEFAULT, DIRECTORY, Head, ShardOf};
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -63,8 +64,12 @@ pub(super) async fn save(
         let why = format!("{} is not a regular file", path.display());
         return Err(Failure::arguments(why));
     }
+    // Scripts for etcd cannot pass our flags.
+    if format == FileFormat::Etcd && Program::current() != Program::Etcdctl {
+        check_etcd_format(context, recipients).await?;
+    }
     let part = beside(path, ".part");
-    let saving = Saving::begin(context, &part, &recipients.encrypt_to)?;
+    let saving = Saving::begin(context, &part, recipients)?;
     // Hold the file lock until after the rename.
     let _lock = saving.output.file.try_clone().map_err(|why| saving.fault(&why))?;
     let named = saving.run(format).await.and_then(|saved| {
@@ -79,6 +84,40 @@ pub(super) async fn save(
         let _ = fs::remove_file(&part);
     }
     named
+}
+
+/// Fails if a backup in etcd's format would omit keyspaces or expose encrypted data. The format
+/// records neither, so this asks the endpoint.
+async fn check_etcd_format(
+    context: &ClientContext,
+    recipients: &RecipientArgs,
+) -> Result<(), Failure> {
+    let listed = match context.client.send(KNOWN_KEYSPACES).await {
+        // etcd does not implement keyspaces.
+        Err(why) if why.unimplemented() => return Ok(()),
+        listed => listed?,
+    };
+    if let Some(other) = listed.keyspaces.first().filter(|_| context.keyspace.is_none()) {
+        return Err(Failure::arguments(format!(
+            "etcd's format holds only one keyspace, so the backup would omit {}\n  \
+             try: leave out --format, or choose the keyspace with --keyspace default",
+            other.name
+        )));
+    }
+    reject_plaintext(listed.encryption.is_some_and(|it| it.master_key != 0), recipients)
+}
+
+/// Fails if data that is encrypted at rest would be saved in plaintext without the user's consent.
+/// Scripts for etcdctl have no way to give it.
+fn reject_plaintext(is_encrypted: bool, recipients: &RecipientArgs) -> Result<(), Failure> {
+    let is_allowed = recipients.allow_plaintext || Program::current() == Program::Etcdctl;
+    if !is_encrypted || is_allowed || !recipients.encrypt_to.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::error(
+        "nothing was saved: the cluster encrypts its data at rest, but this backup would not be \
+         encrypted\n  try: add --encrypt-to RECIPIENT, or --allow-plaintext",
+    ))
 }
 
 impl Saved {
@@ -164,6 +203,7 @@ pub(super) fn sync_parent(path: &Path) -> std::io::Result<()> {
 struct Saving<'a> {
     context: &'a ClientContext,
     path: &'a Path,
+    recipients: &'a RecipientArgs,
     output: BackupOutput<'a>,
     /// The serialized snapshot of the metadata group.
     directory: Vec<u8>,
@@ -185,7 +225,7 @@ impl<'a> Saving<'a> {
     fn begin(
         context: &'a ClientContext,
         path: &'a Path,
-        recipients: &'a [String],
+        recipients: &'a RecipientArgs,
     ) -> Result<Self, Failure> {
         reject_other_file(path)?;
         // If another command is writing this file, it would rename our unfinished backup to the
@@ -207,7 +247,8 @@ impl<'a> Saving<'a> {
         Ok(Self {
             context,
             path,
-            output: BackupOutput::new(file, path, recipients),
+            recipients,
+            output: BackupOutput::new(file, path, &recipients.encrypt_to),
             directory: Default::default(),
             must_restart: false,
             saved: Saved::default(),
@@ -241,7 +282,7 @@ impl<'a> Saving<'a> {
         if format == FileFormat::Etcd {
             self.append(self.context.client.etcd_snapshot().await, only.unwrap_or(DEFAULT))
                 .await??;
-        } else if only == Some(DEFAULT) || !self.shards(only).await? {
+        } else if !self.shards(only).await? {
             // A backup that only contains `default` consists of a single part.
             self.back_to(0)?;
             self.receive(DEFAULT_GROUP, DEFAULT).await?;
@@ -250,7 +291,7 @@ impl<'a> Saving<'a> {
     }
 
     /// Saves the metadata group, followed by all keyspaces or just the requested one. Returns false
-    /// if the cluster is open, has no users, and only has the `default` keyspace.
+    /// if the cluster is open and has no users, and only `default` is to be saved.
     async fn shards(&mut self, only: Option<&str>) -> Result<bool, Failure> {
         let head = self.receive(DIRECTORY.0, "the metadata group").await?;
         let directory = head.filter(|head| head.keyspace == DIRECTORY);
@@ -263,6 +304,7 @@ impl<'a> Saving<'a> {
             None => (Vec::new(), false),
         };
         shards.retain(|shard| only.is_none_or(|only| shard.keyspace == only));
+        let only = only.filter(|it| *it != DEFAULT);
         match only {
             Some(name) if shards.is_empty() => {
                 return Err(Failure::error(format!("keyspace {name:?} does not exist")));
@@ -373,6 +415,7 @@ impl<'a> Saving<'a> {
             };
             if received == 0 {
                 head = backup::head(&next.bytes);
+                reject_plaintext(head.is_some_and(|it| it.from_encrypted), self.recipients)?;
             }
             self.output.write(&next.bytes).map_err(|why| self.fault(&why))?;
             if head.is_some_and(|it| it.keyspace == DIRECTORY) {

@@ -6,7 +6,7 @@
 //! Incomplete backups never cause a complete one to be deleted.
 
 use super::fault::failure;
-use super::{confirm, save, warn_if_plain};
+use super::{confirm, destination, save};
 use crate::args::{FileFormat, ScheduleArgs};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
@@ -64,8 +64,8 @@ pub(super) async fn run(args: &ScheduleArgs, context: &ClientContext) -> Result<
              try: --upload 'rclone copy \"$1\" remote:backups'",
         ));
     }
+    destination::require_local(&args.directory)?;
     let _lock = lock(&args.directory).map_err(|why| Failure::file("use", &args.directory, &why))?;
-    warn_if_plain(context, &args.recipients).await;
     let mut stop = Stop::listen()?;
     let interrupted = || Failure::interrupted("the backup was interrupted");
     tokio::select! {

@@ -7,10 +7,11 @@ use crate::args::RecoverQuorumArgs;
 use crate::failure::Failure;
 use crate::output::{note, write};
 use crate::print::{self, Format};
-use diagnosis::address::{address_of, is_loopback, joining};
+use diagnosis::address::{is_loopback, joining};
 use encryption::KeySource;
 use flags::env::ProcessEnv;
 use offline::rescue::{self, LostValues, MemberSpec, RescueFault, Survivor};
+use std::io::Write;
 use std::path::Path;
 
 pub(crate) fn run(args: &RecoverQuorumArgs, format: Format) -> Result<(), Failure> {
@@ -29,9 +30,20 @@ pub(crate) fn run(args: &RecoverQuorumArgs, format: Format) -> Result<(), Failur
     let in_place = args.directories.first().filter(|_| args.in_place);
     let kept = in_place.map(|it| folder_for_old_data(it));
     let Some(into) = args.into.as_ref().or(kept.as_ref()) else {
-        note!("Nothing was changed. To create a cluster from this data, add --into NEW-DIR");
+        let consent = if plan.has_missing_shards() { " --allow-missing-shards" } else { "" };
+        note!(
+            "Nothing was changed. To create a cluster from this data, add --into NEW-DIR{consent}"
+        );
         return Ok(());
     };
+    if plan.has_missing_shards() && !args.allow_missing_shards {
+        return Err(Failure::error(
+            "nothing was changed: no directory has a current copy of some shards\n  \
+             try: add the data directories of other members, or accept the loss with \
+             --allow-missing-shards",
+        ));
+    }
+    in_place.map(|it| rescue::check_exchange(it)).transpose().map_err(failure)?;
     let member =
         MemberSpec { name: args.name.clone(), peer_urls: args.initial_advertise_peer_urls.clone() };
     let made = rescue::make(&survivors, into, member, bump, args.drop_lost_values, keys)
@@ -104,28 +116,21 @@ fn next_steps(args: &RecoverQuorumArgs, into: &Path) -> String {
              --initial-advertise-peer-urls http://ADDRESS:2380, using this machine's address"
         );
     }
-    let address = address_of(url);
-    let (scheme, insecure) =
-        if url.starts_with("https://") { ("https", "") } else { ("http", " --insecure") };
-    let tls_reminder = if scheme == "https" {
-        "\n  Add the member's usual TLS flags, such as --certs-dir."
-    } else {
-        ""
-    };
-    let (host, port) = address.rsplit_once(':').unwrap_or((address, "2380"));
+    // The old member's listeners and protections are not known, so do not guess at any.
     format!(
-        "{start}{insecure} --listen-client-urls {scheme}://0.0.0.0:2379 --advertise-client-urls \
-         {scheme}://{host}:2379 --listen-peer-urls {scheme}://0.0.0.0:{port}{tls_reminder}\n\
-         To add a member on another machine:\n  \
-         {}",
-        joining(&format!("{scheme}://{host}:2379"))
+        "{start} --initial-advertise-peer-urls {url} FLAGS\n  \
+         FLAGS are the member's usual flags for listeners, TLS and authentication.\n\
+         To add a member on another machine, start it with its usual flags, an empty data \
+         directory and --join HOST:PORT, using this member's client address"
     )
 }
 
 /// Saves the recovery report in the new data directory.
 fn keep(into: &Path, report: &str) -> Result<(), Failure> {
     let file = into.join("unsafe-recover.txt");
-    std::fs::write(&file, report).map_err(|why| Failure::file("write", &file, &why))
+    crate::os::private_file(&file)
+        .and_then(|mut it| it.write_all(report.as_bytes()))
+        .map_err(|why| Failure::file("write", &file, &why))
 }
 
 fn failure(fault: RescueFault) -> Failure {

@@ -26,6 +26,17 @@ pub(super) fn describe(survivors: &[Survivor], plan: &RescuePlan) -> Vec<String>
             }
         }
     }
+    if plan.drops_newer_shards {
+        lines.push(
+            "A stale keyspace above also has newer shards, but not all of them. To keep those \
+             instead, leave out the directories that have the earlier ones."
+                .into(),
+        );
+    }
+    for name in &plan.lost_keyspaces {
+        lines.push(format!("Keyspace {name}:"));
+        lines.push("  Lost: all keys. It was created after the last recoverable change.".into());
+    }
     lines.extend(describe_metadata(plan));
     lines
 }
@@ -43,14 +54,25 @@ fn describe_keyspace(shards: &[Chosen]) -> Vec<String> {
     let keys = counted(held.iter().map(|it| it.keys).sum::<u64>(), "key");
     // With multiple shards, each has its own revision, which is shown in the table.
     let only = held.first().filter(|_| shards.len() == 1);
+    let is_replaced = shards.iter().any(|it| it.is_replaced);
+    let label = if is_replaced { "Stale" } else { "Kept" };
     let mut kept = match only {
-        Some(it) => format!("  Kept: {keys}, up to revision {}, from {}", it.revision.0, it.node),
-        None => format!("  Kept: {keys} in {}", counted(held.len(), "shard")),
+        Some(it) => {
+            format!("  {label}: {keys}, up to revision {}, from {}", it.revision.0, it.node)
+        }
+        None => format!("  {label}: {keys} in {}", counted(held.len(), "shard")),
     };
     if held.iter().any(|it| it.is_quarantined) {
         kept += ", using a quarantined log";
     }
     lines.push(format!("{kept}."));
+    if is_replaced {
+        lines.push(
+            "  Lost: every write since the keyspace was resharded, restored or recreated. Only its \
+             earlier shards are usable."
+                .into(),
+        );
+    }
     if held.len() < shards.len() {
         let missing = counted(shards.len() - held.len(), "shard");
         lines.push(format!(
@@ -80,15 +102,15 @@ fn describe_metadata(plan: &RescuePlan) -> Vec<String> {
     if !plan.unknown_groups.is_empty() {
         let shards = counted(plan.unknown_groups.len(), "shard");
         lines.push(format!(
-            "  Lost: {shards} created after that, including all their data. A keyspace is \
-             missing or out of date."
+            "  Lost: {shards} created after that, including all their data. Their keyspaces are \
+             marked as lost or stale above, unless the damaged record held the name."
         ));
     }
     lines.extend(describe_uncertainty(&[&plan.metadata], "change"));
-    if !plan.has_authentication && plan.metadata.lost_entries > 0 {
+    if plan.lost_protection {
         lines.push(
-            "  Warning: authentication will be disabled. If it was enabled by one of the lost \
-             records, run `auth enable` before clients can connect."
+            "  Lost: the changes that protected this cluster, so the new one will be closed. Set up \
+             its users again, or run `trimaran auth open`, on the member's machine."
                 .into(),
         );
     }

@@ -46,12 +46,10 @@ impl LogFile {
     }
 
     fn reopen(&mut self) -> io::Result<()> {
-        let mut options = OpenOptions::new();
         if self.rotation.is_some() {
-            DirBuilder::new().recursive(true).mode(0o750).create(directory_of(&self.path))?;
-            options.mode(0o640);
+            DirBuilder::new().recursive(true).mode(0o700).create(directory_of(&self.path))?;
         }
-        let file = options.append(true).create(true).open(&self.path)?;
+        let file = OpenOptions::new().append(true).create(true).mode(0o600).open(&self.path)?;
         let about = file.metadata()?;
         let created = about.created().unwrap_or_else(|_| SystemTime::now());
         self.current = Some(OpenFile { file, inode: about.ino(), created });

@@ -129,9 +129,21 @@ impl Fleet {
     /// Bootstraps a cluster of `count` servers and writes to it.
     pub(crate) fn bootstrap(&mut self, count: usize) {
         let initial_members: Vec<_> = (0..count).map(|_| self.new_voter()).collect();
+        if let ([sole], true) = (&initial_members[..], self.is_in_network) {
+            let mut command = (self.dialect.command)(self, *sole);
+            command.arg("--init");
+            self.start_with(*sole, command);
+            self.wait_for_init(*sole);
+        }
         self.start_until_ready(&initial_members);
         self.is_bootstrapped = true;
         self.write_to(self.dialect.stores[0]);
+    }
+
+    /// Waits for a server that was started with `--init` to exit.
+    pub(crate) fn wait_for_init(&mut self, server: usize) {
+        let code = self.running.remove(&server).expect("a process").wait();
+        assert_eq!(code, Some(0), "{}", self.log(server));
     }
 
     pub(crate) fn ip(&self, server: usize) -> String {

@@ -58,7 +58,7 @@ pub(super) fn a_deletion_is_undone_through_every_entry_point(site: &Site) {
 pub(super) fn a_full_keyspace_stops_a_revert_until_it_has_space(site: &Site) {
     let backup = site.agent.path("undo.snap");
     // The backup contains the keys that the previous row restored.
-    site.cli(&["snapshot", "save", text(&backup)]);
+    site.cli(&["snapshot", "save", text(&backup), "--allow-plaintext"]);
     let revert = "recover keys /undo/ --prefix --from-keyspace=before --yes";
     for keyspace in [Keyspace::OneShard, Keyspace::ManyShards] {
         let first = Range { keyspace, port: site.port("n1", "client") };

@@ -215,7 +215,10 @@ fn a_member_keeps_an_unresolvable_host_name_until_it_advertises_an_address() {
             server.args(["--listen-peer-urls", &etcd::peer_url(fleet, 1)]).args(flags);
             fleet.start_with(1, server);
         };
-        restart(&mut fleet, &["--initial-advertise-peer-urls=http://n1.invalid:8300"]);
+        let unresolvable = "--initial-advertise-peer-urls=http://n1.invalid:8300";
+        restart(&mut fleet, &[unresolvable, "--init"]);
+        fleet.wait_for_init(1);
+        restart(&mut fleet, &[unresolvable]);
         trimaran::call(&fleet, 1, "put key value");
         restart(&mut fleet, &[]);
         let url = etcd::peer_url(&fleet, 1);

@@ -388,6 +388,22 @@ impl ClusterStatus {
         [Some(keyspace.quota), reported].into_iter().flatten().find(|bytes| *bytes > 0)
     }
 
+    /// Returns true if a keyspace is known to fit in a quota of `bytes`, where 0 selects the
+    /// members' own setting. Each shard has an equal share, unless the keys are `redistributed`.
+    pub fn fits_quota(&self, keyspace: &Keyspace, bytes: u64, redistributed: bool) -> bool {
+        let of_members =
+            || self.of(base::GroupId::DEFAULT.0).map(|it| it.quota).filter(|it| *it > 0);
+        let Some(quota) = Some(bytes).filter(|it| *it > 0).or_else(of_members) else { return true };
+        let count = keyspace.shards.len();
+        let sizes = Vec::from_iter(self.shards_of(keyspace).map(|it| it.bytes));
+        let needed = match redistributed {
+            true => sizes.iter().sum(),
+            false => sizes.iter().max().map_or(0, |it| it * count as u64),
+        };
+        let is_raised = self.quota(keyspace).is_some_and(|old| old <= quota);
+        is_raised || sizes.len() == count && needed < quota
+    }
+
     /// Returns the number of keys in a keyspace.
     pub fn keys(&self, keyspace: &Keyspace) -> u64 {
         self.shards_of(keyspace).map(|held| held.keys).sum()

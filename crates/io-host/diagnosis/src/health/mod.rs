@@ -5,6 +5,7 @@ mod clusters;
 pub mod exposure;
 mod keyspace;
 mod node;
+pub(crate) mod revocations;
 mod tolerance;
 
 use crate::cluster_status::{ClusterStatus, DEFAULT, METADATA};
@@ -164,6 +165,9 @@ impl ClusterHealth {
         let locked =
             cluster_status.as_ref().and_then(AwaitedBootstrap::find).filter(|it| it.are_acls_lost);
         problems.extend(locked.as_ref().map(|it| it.problem().into()));
+        let unrevoked = cluster_status.as_ref().map(revocations::mismatches).unwrap_or_default();
+        let is_only_problem = !unrevoked.is_empty() && problems.is_empty();
+        problems.extend(unrevoked);
         let least = if is_stale || metadata.is_some() || cut_off.is_some() {
             HealthState::Unknown
         } else if problems.is_empty() {
@@ -178,6 +182,7 @@ impl ClusterHealth {
             (_, Some(hint), _) => Some(hint.to_owned()),
             (_, _, Some(cut_off)) => Some(cut_off.hint()),
             (Some(locked), ..) if state == HealthState::Degraded => Some(locked.hint),
+            _ if is_only_problem => Some(revocations::HINT.into()),
             _ => rebuild_hint(state, &keyspaces).or_else(|| hint(state, &nodes, drained)),
         };
         Self {
@@ -277,6 +282,18 @@ impl ClusterHealth {
     /// members fail at the same time.
     pub fn survives(&self, is_lost: impl Fn(u64) -> bool) -> bool {
         self.groups.iter().all(|group| group.survives(|node| is_lost(node.0)))
+    }
+
+    /// Returns true if a member is down already, or if everything is known to stay writable without
+    /// it and without the members that an operator has prepared for downtime.
+    pub fn can_stop(&self, id: u64) -> bool {
+        let node = |id| self.nodes.iter().find(|it| it.member.id == id);
+        let is_prepared = |other| {
+            node(other).is_some_and(|it| it.member.is_offline)
+                || self.cluster_status.as_ref().is_some_and(|it| it.drained.contains(&other))
+        };
+        node(id).is_some_and(|it| it.status.is_none() && !it.may_run())
+            || self.survives(|other| other == id || is_prepared(other))
     }
 
     /// Returns the leader of `default`, provided that it responded or that other members are

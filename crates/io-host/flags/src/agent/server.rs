@@ -108,6 +108,7 @@ fn resolve(
     // Skip the usual check for exposed listeners. `check_peer_port` applies Consul's rules instead.
     let keys = KeyArgs::default().or_variables(&ProcessEnv);
     let mut args = ServerArgs::insecure(keys);
+    args.set("allow-plaintext", ProcessEnv.get("TRIMARAN_ALLOW_PLAINTEXT"));
     args.set("open", ProcessEnv.get("TRIMARAN_OPEN"));
     args.set("anonymous-etcd", ProcessEnv.get("TRIMARAN_ANONYMOUS_ETCD"));
     let mut settings = Settings::new(&args, &FixedEnv(&[]))?;
@@ -117,6 +118,7 @@ fn resolve(
     settings.of_consul.insert("data-dir", data_dir.display().to_string());
     let mut config = crate::resolve::resolve(&settings)?.config;
     variables::reject_unsupported(&ProcessEnv)?;
+    crate::sources::settings::variables::check(&ProcessEnv).check()?;
     config.trusts_network = is_network_trusted();
     if network.is_secure
         && config.consul.listen.iter().any(|it| it.secure)

@@ -92,10 +92,15 @@ pub fn resolve(settings: &Settings<'_>) -> Result<Resolved, String> {
         BootstrapMode::OnSignal
     } else if join.is_some() {
         BootstrapMode::Never
+    } else if is_new && needs_init(&config, settings) {
+        BootstrapMode::Uninitialized
     } else {
         BootstrapMode::Listed
     };
-    if is_new && permission == BootstrapMode::Listed && !settings.is_offline {
+    if settings.args.init {
+        check_init(&config, is_new, permission)?;
+    }
+    if is_new && permission.is_listed() && !settings.is_offline {
         reject_bootstrap_after_removal(&config)?;
     }
     let is_advertised = settings.of("initial-advertise-peer-urls").is_some();
@@ -115,6 +120,35 @@ pub fn resolve(settings: &Settings<'_>) -> Result<Resolved, String> {
     };
     let join = JoinAddresses { endpoints: settings.list("join"), own: None, signal };
     Ok(Resolved { config, join, validity })
+}
+
+/// Returns true if a new node may only create its cluster with `--init`.
+///
+/// A sole initial member cannot tell its first start from a start after it has lost its disk. If
+/// the cluster has grown in between, it would serve an empty store beside the real one. The drop-in
+/// modes keep the rules of the systems that they replace.
+fn needs_init(config: &ServerConfig, settings: &Settings<'_>) -> bool {
+    let is_drop_in = settings.program != Program::Trimaran || settings.zoo_cfg.path.is_some();
+    config.initial_cluster.len() == 1
+        && config.listen_peer.iter().any(|it| !it.address.is_local())
+        && !(is_drop_in || settings.args.init || settings.is_offline)
+}
+
+/// Rejects `--init` unless it would create a cluster. It fails on an existing directory, so that it
+/// cannot become part of every start.
+fn check_init(config: &ServerConfig, is_new: bool, mode: BootstrapMode) -> Result<(), String> {
+    if !is_new {
+        return Err(format!(
+            "--init: {} already belongs to a cluster\n  try: start the member without --init",
+            config.data_dir.display()
+        ));
+    }
+    if mode != BootstrapMode::Listed || config.initial_cluster.len() > 1 {
+        return Err("--init creates a cluster with one member, but these flags join a cluster or \
+             list other members\n  try: start the member without --init"
+            .into());
+    }
+    Ok(())
 }
 
 /// Applies `--desired-members`.
@@ -235,6 +269,7 @@ fn config(settings: &Settings<'_>) -> Result<ServerConfig, String> {
     security::reject_empty(&config, settings)?;
     users::resolve(&mut config, settings)?;
     config.key_source = key_source(settings)?;
+    config.allows_plaintext = settings.is_set("allow-plaintext")?;
     // A restore may inherit the server's environment variables, but it opens no listeners.
     if !settings.is_offline {
         security::require_tls_listeners(&config, settings)?;

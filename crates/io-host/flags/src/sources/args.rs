@@ -18,6 +18,10 @@ use std::collections::BTreeMap;
 #[derive(Parser, Debug, Default)]
 #[command(name = "trimaran server", args_override_self = true, version)]
 pub struct ServerArgs {
+    /// Create a cluster with this node as its only member, and exit. Required once if other
+    /// machines can reach its peer port; then start it with the same flags, without --init
+    #[arg(long, help_heading = "Creating or joining a cluster")]
+    pub init: bool,
     /// Exits when the process identified by PID:START_TIME exits. Used by `trimaran dev`.
     #[arg(long, hide = true)]
     pub die_with: Option<String>,

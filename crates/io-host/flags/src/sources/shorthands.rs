@@ -5,7 +5,7 @@
 use crate::value::boolean;
 use diagnosis::address::is_loopback;
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::path::Path;
 
 pub(super) const FLAGS: [&str; 2] = ["address", "certs-dir"];
@@ -53,9 +53,12 @@ pub(super) fn expand(setting: Lookup<'_>, is_offline: bool) -> Result<Values, St
         // Prefer a listener that other machines can reach.
         let mut reachable = given.iter().filter(|url| !is_loopback(url)).chain(&given);
         let (scheme, port) = reachable.find_map(|url| scheme_and_port(url)).unwrap_or(default);
-        let (own, listeners) = endpoints(host, port, listen == "listen-client-urls")?;
-        let urls = Vec::from_iter(listeners.iter().map(|it| format!("{scheme}://{it}")));
-        values.insert(listen, urls.join(","));
+        let own = host_and_port(host, port)?;
+        if setting(listen).is_none() && !is_offline {
+            let listeners = listeners(&own, port, listen)?;
+            let urls = Vec::from_iter(listeners.iter().map(|it| format!("{scheme}://{it}")));
+            values.insert(listen, urls.join(","));
+        }
         if address.is_some() {
             values.insert(advertise, format!("{scheme}://{own}"));
         }
@@ -70,29 +73,57 @@ fn scheme_and_port(url: &str) -> Option<(&str, u16)> {
     Some((scheme, port))
 }
 
-/// Returns the `HOST:PORT` to advertise, and the addresses to listen on.
-fn endpoints(host: &str, port: u16, is_for_clients: bool) -> Result<(String, Vec<String>), String> {
+/// Returns the `HOST:PORT` to advertise.
+fn host_and_port(host: &str, port: u16) -> Result<String, String> {
     let is_name = host.bytes().all(|it| it.is_ascii_alphanumeric() || b"-._".contains(&it));
     match host.trim_matches(['[', ']']).parse::<IpAddr>() {
-        Ok(ip) if !ip.is_unspecified() => {
-            let own = SocketAddr::new(ip, port).to_string();
-            // Also listen on loopback, because local client commands connect there by default.
-            let loopback =
-                (is_for_clients && !ip.is_loopback()).then(|| format!("127.0.0.1:{port}"));
-            Ok((own.clone(), [own].into_iter().chain(loopback).collect()))
-        }
-        Err(_) if host == "localhost" => {
-            Ok((format!("{host}:{port}"), vec![format!("{host}:{port}")]))
-        }
-        // Listen on all interfaces, because the name may not resolve yet and its address may
-        // change.
-        Err(_) if is_name => Ok((format!("{host}:{port}"), vec![format!("0.0.0.0:{port}")])),
+        Ok(ip) if !ip.is_unspecified() => Ok(SocketAddr::new(ip, port).to_string()),
+        Err(_) if is_name => Ok(format!("{host}:{port}")),
         _ => Err(format!(
             "invalid value {host:?} for --address; expected an IP address or DNS name that \
              other machines can reach, without a port\n  \
              try: to use other ports, set --listen-client-urls and --listen-peer-urls"
         )),
     }
+}
+
+/// Returns the addresses to listen on for the `HOST:PORT` in `own`, as the default for `flag`.
+fn listeners(own: &str, port: u16, flag: &str) -> Result<Vec<String>, String> {
+    if own == format!("localhost:{port}") {
+        return Ok(vec![own.into()]);
+    }
+    let mut addresses = match own.parse::<SocketAddr>() {
+        Ok(address) => vec![address],
+        Err(_) => local_addresses(own).map_err(|why| {
+            format!(
+                "--address: {why}\n  \
+                 try: correct the name or its DNS record, or choose the addresses to listen on \
+                 with --listen-client-urls and --listen-peer-urls"
+            )
+        })?,
+    };
+    // Also listen on loopback, because local client commands connect there by default.
+    if flag == "listen-client-urls" && addresses.iter().any(|it| !it.ip().is_loopback()) {
+        addresses.push((Ipv4Addr::LOCALHOST, port).into());
+    }
+    Ok(addresses.iter().map(ToString::to_string).collect())
+}
+
+/// Resolves `NAME:PORT`, and returns the addresses that belong to this machine.
+fn local_addresses(name: &str) -> Result<Vec<SocketAddr>, String> {
+    let all = name.to_socket_addrs().map_err(|why| format!("cannot resolve {name}: {why}"))?;
+    let is_local = |it: &SocketAddr| {
+        // A link-local address cannot be written in a URL.
+        let has_scope = matches!(it, SocketAddr::V6(it) if it.scope_id() != 0);
+        !has_scope
+            && !it.ip().is_unspecified()
+            && UdpSocket::bind(SocketAddr::new(it.ip(), 0)).is_ok()
+    };
+    let local = Vec::from_iter(all.filter(is_local));
+    if local.is_empty() {
+        return Err(format!("{name} does not resolve to an address of this machine"));
+    }
+    Ok(local)
 }
 
 fn add_certificates(
@@ -131,7 +162,7 @@ fn add_certificates(
 
 #[cfg(test)]
 mod tests {
-    use super::{endpoints, expand};
+    use super::{expand, local_addresses};
 
     #[test]
     fn address_is_rejected_next_to_a_zoo_cfg() {
@@ -143,16 +174,25 @@ mod tests {
         assert!(expand(&setting, false).unwrap_err().contains("cannot be combined"));
     }
 
+    fn client_urls(host: &str) -> Result<String, String> {
+        let values = expand(&|name| (name == "address").then(|| host.to_owned()), false)?;
+        Ok(format!("{} {}", values["advertise-client-urls"], values["listen-client-urls"]))
+    }
+
     #[test]
-    fn address_is_always_advertised_but_only_bound_if_it_is_an_ip() {
-        let text = |host| {
-            endpoints(host, 2379, true).map(|(own, listen)| format!("{own} {}", listen.join(",")))
-        };
-        assert_eq!(text("10.0.0.1").unwrap(), "10.0.0.1:2379 10.0.0.1:2379,127.0.0.1:2379");
-        assert_eq!(text("::1").unwrap(), "[::1]:2379 [::1]:2379");
-        assert_eq!(text("n1.example").unwrap(), "n1.example:2379 0.0.0.0:2379");
+    fn an_ip_address_is_advertised_and_bound() {
+        let urls = client_urls("10.0.0.1").unwrap();
+        assert_eq!(urls, "http://10.0.0.1:2379 http://10.0.0.1:2379,http://127.0.0.1:2379");
+        assert_eq!(client_urls("::1").unwrap(), "http://[::1]:2379 http://[::1]:2379");
         for bad in ["0.0.0.0", "10.0.0.1:2379", "https://n1"] {
-            assert!(text(bad).is_err(), "{bad}");
+            assert!(client_urls(bad).is_err(), "{bad}");
         }
+    }
+
+    /// The resolver accepts short forms of IP addresses, which stand in for names here.
+    #[test]
+    fn a_name_is_only_bound_at_its_addresses_on_this_machine() {
+        assert_eq!(client_urls("127.1").unwrap(), "http://127.1:2379 http://127.0.0.1:2379");
+        assert!(local_addresses("192.0.513:2379").unwrap_err().contains("of this machine"));
     }
 }

@@ -149,6 +149,8 @@ const MEMBERSHIP: &[ServerFlag] = &[
     flag("protocol", Value("NAME"),
         "Consensus protocol: raft, paxos or zab; cannot be changed after the data directory is \
          created [default: raft]"),
+    flag("allow-plaintext", Bare,
+        "Join without an encryption key, even if all members encrypt their data at rest"),
 ];
 
 #[rustfmt::skip]
@@ -308,7 +310,8 @@ const USERS: &[ServerFlag] = &[
     flag("root-password-file", Value("FILE"),
         "File containing the password for the `root` user. If the cluster has never had users \
          or roles, this creates the user and enables authentication. Otherwise, the member \
-         refuses to start unless authentication is enabled. Required to join a cluster that has \
+         refuses to start unless authentication is enabled. A changed file changes the password, \
+         if the previous one held the current password. Required to join a cluster that has \
          authentication enabled"),
     flag("open", Switch,
         "Allow unauthenticated administration even if the ZooKeeper API or Consul ACLs are \

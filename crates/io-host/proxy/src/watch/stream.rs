@@ -7,6 +7,7 @@ use crate::budget::{Charge, OVER_BUDGET};
 use crate::grpc::message::{Frame, Messages};
 use crate::grpc::output::Output;
 use crate::metrics::Counted;
+use api::etcd::error::Status as EtcdStatus;
 use http::HeaderMap;
 use ingress::frame::encode;
 use ingress::task;
@@ -201,6 +202,12 @@ impl Stream<'_> {
             return self.send(&WatchResponse { watch_id, ..last.clone() }).await;
         }
         let watch_id = watch.id;
+        // The member has rejected the client's token while the proxy was resuming the watch. Only
+        // the client can log in again.
+        let needs_login = [EtcdStatus::INVALID_TOKEN, EtcdStatus::USER_EMPTY];
+        if last.canceled && needs_login.iter().any(|it| last.cancel_reason.ends_with(&*it.text)) {
+            return Err(Status::unavailable(EtcdStatus::LOG_IN_AGAIN.text));
+        }
         if last.canceled {
             watch.is_live = false;
             if last.compact_revision == 0 {

@@ -88,15 +88,29 @@ impl Probe {
         self.change_members_as(Caller::Node, change).await
     }
 
-    /// Verifies the Consul tokens presented by a joining server. A token that cannot be looked up
-    /// is treated as invalid.
-    pub(crate) async fn verify_acl_tokens(&self, secrets: &[String]) -> AclProof {
-        for secret in secrets.iter().take(ACL_TOKENS_MAX) {
-            if super::service::consul::may_add_server(&self.dispatcher, secret).await {
+    /// Verifies a joining server's proofs of its Consul tokens. A token that cannot be looked up is
+    /// treated as invalid.
+    pub(crate) async fn verify_token_proofs(
+        &self,
+        proofs: &[bytes::Bytes],
+        verify: impl Fn(consul::Secret, &[u8]) -> bool,
+    ) -> AclProof {
+        if proofs.is_empty() {
+            return AclProof::Missing;
+        }
+        for token in super::service::consul::secrets(&self.dispatcher).await {
+            if proofs.iter().take(ACL_TOKENS_MAX).any(|it| verify(token, it))
+                && super::service::consul::may_add_server(&self.dispatcher, token).await
+            {
                 return AclProof::Management;
             }
         }
         AclProof::Missing
+    }
+
+    /// Returns true if this node encrypts its data at rest.
+    pub(crate) fn is_encrypted(&self) -> bool {
+        self.dispatcher.encryption().master_key != 0
     }
 
     /// Submits a membership change on behalf of a peer that is trying to join. On failure, returns

@@ -12,6 +12,7 @@ use super::http2::unary::Method;
 use super::zookeeper;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::users;
+use crate::auth::users::root_password::RootPassword;
 use crate::bounds::WINDOWS;
 use crate::os::process::files_max;
 use crate::os::socket::tune_client;
@@ -63,9 +64,8 @@ pub(crate) struct ServeOptions {
     pub(crate) keepalive: Keepalive,
     /// Restricts which hosts and origins may use the HTTP listeners.
     pub(crate) guard: Arc<Guard>,
-    /// The initial `root` password for a cluster without users. If set, no client is served until
-    /// authentication is enabled.
-    pub(crate) root_password: Option<String>,
+    /// The `root` password. If set, no client is served until authentication is enabled.
+    pub(crate) root_password: Option<RootPassword>,
     /// The common names and addresses of proxies that are trusted to forward their callers'
     /// identities.
     pub(crate) trusted_proxies: Arc<[String]>,
@@ -104,15 +104,18 @@ pub(crate) async fn serve(
         );
     }
     let hot_meters = Method::ALL.map(|it| Arc::clone(dispatcher.metrics().calls.of(&it.path())));
-    if let Some(password) = options.root_password {
+    if let Some(RootPassword { password, .. }) = &options.root_password {
         tokio::select! {
-            () = users::enable_authentication(&dispatcher, password) => {}
+            () = users::enable_authentication(&dispatcher, password.clone()) => {}
             () = dispatcher.closing() => return,
         }
     }
     // The pacer is not one of the `tasks`, because watches need it until their connections close.
     task::spawn(Arc::clone(&dispatcher.watch_pacer).run());
     let mut tasks = JoinSet::new();
+    if let Some(password) = options.root_password {
+        tasks.spawn(password.follow(dispatcher.clone()).boxed());
+    }
     let metrics = Arc::clone(dispatcher.metrics());
     tasks.spawn(shedding::run(Arc::clone(&budgets), metrics).boxed());
     let consul = consul::start(

@@ -18,8 +18,10 @@ pub(crate) struct Starter {
     machine: Mutex<Startup>,
     /// Notified after each input.
     pub(crate) changed: Notify,
-    /// The tokens to send in [`startup::Question::acl_tokens`].
-    pub(crate) acl_tokens: Vec<String>,
+    /// The tokens to prove in [`startup::Question::token_proofs`].
+    pub(crate) acl_tokens: Vec<consul::Secret>,
+    /// True if the node has neither a master key nor `--allow-plaintext`.
+    is_plaintext_by_default: bool,
     /// The data directory. The lock is held while the record is being written.
     data_dir: Mutex<PathBuf>,
 }
@@ -34,9 +36,22 @@ impl Starter {
         Ok(Self {
             machine: machine.into(),
             changed: Notify::new(),
-            acl_tokens: config.consul.admission_tokens.clone(),
+            acl_tokens: config
+                .consul
+                .admission_tokens
+                .iter()
+                .map(|it| consul::Secret::of(it))
+                .collect(),
+            is_plaintext_by_default: config.key_source.is_none() && !config.allows_plaintext,
             data_dir: config.data_dir.clone().into(),
         })
+    }
+
+    /// See [`startup::Question::lacks_key`].
+    pub(crate) fn lacks_key(&self) -> bool {
+        let data_dir = self.data_dir.lock().clone();
+        self.is_plaintext_by_default
+            && (!data_dir::has_node(&data_dir) || data_dir::awaits_peers(&data_dir))
     }
 
     pub(crate) fn machine(&self) -> MutexGuard<'_, Startup> {

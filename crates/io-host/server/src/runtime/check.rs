@@ -16,7 +16,7 @@ use base::ClusterId;
 use config::ServerConfig;
 use data_dir::{DirectoryError, awaits_peers, can_append, can_create, files_in};
 use node::lane::boot::{IDENTITY_FILE, check_options};
-use startup::{BootstrapMode, End, StartAction};
+use startup::{End, StartAction};
 use std::path::absolute;
 
 /// Loads everything that a real start would, except the log and the checkpoints. It writes nothing,
@@ -54,7 +54,7 @@ fn check_directory(config: &ServerConfig) -> Result<(), ServerError> {
             (config.server_file.is_some() || config.listed_as.is_some())
                 && awaits_peers(&config.data_dir)
         }
-        None => config.policy.permission != BootstrapMode::Listed,
+        None => !config.policy.permission.is_listed(),
     };
     if may_get_other_identity {
         return Ok(());

@@ -7,6 +7,7 @@ use crate::auth::dispatcher::exposure::OwnExposure;
 use crate::auth::gate::Gate;
 use crate::auth::probe::Probe;
 use crate::auth::service::consul::ConsulKeyspace;
+use crate::auth::users::root_password::RootPassword;
 use crate::error::ServerError;
 use crate::frontend;
 use crate::frontend::dashboard::{Dashboard, keep_sampling};
@@ -145,7 +146,9 @@ impl Server {
         mut listeners: Listeners,
     ) -> Result<Self, ServerError> {
         let transport = TlsContexts::load(config)?;
-        let root_password = config.root_password()?;
+        let record = data_dir::root_password_record(&config.data_dir);
+        let root_password =
+            config.root_password()?.map(|password| RootPassword { password, record });
         let (disk, booted, agent_files) = open(config, &starter)?;
         let Booted { lane, cluster, me, incarnation, peers, damaged, .. } = booted;
         let ClearedLane { lane, out, start_actions } = clear(lane, &starter, config)?;
@@ -179,7 +182,8 @@ impl Server {
         let mut dispatcher =
             Dispatcher::new(config, inbox, node_view, metrics, gate, server.closing.subscribe())
                 .with_keys(config, agent_files);
-        dispatcher.exposure = OwnExposure::new(config, &listeners, agent.as_ref()).into();
+        dispatcher.exposure =
+            OwnExposure::new(config, &listeners, &transport, agent.as_ref()).into();
         dispatcher.peer_tls = transport.peer.clone().into();
         let options = ServeOptions {
             guard: Arc::new(config.completed_guard()),
@@ -498,7 +502,10 @@ fn open(
         &BootOptions { known_peers, ..boot_options(config, master_keys) },
         clock::now(),
     );
-    let booted = booted.map_err(ServerError::Boot)?;
+    let booted = booted.map_err(|why| match why.loss() {
+        Some(what) => ServerError::Damaged { path: config.data_dir.clone(), what },
+        None => ServerError::Boot(why),
+    })?;
     super::takeover::finish(&mut disk, config);
     // A full disk must not prevent the node from starting.
     if let Err(why) = data_dir::mark_initialized(&config.data_dir) {

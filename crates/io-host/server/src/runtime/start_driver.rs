@@ -5,6 +5,7 @@ use crate::error::ServerError;
 use crate::lane::item::InboxItem;
 use crate::lane::starter::Starter;
 use crate::os::clock;
+use crate::peer::question::newcomer::TokenProof;
 use crate::peer::question::query;
 use crate::peer::{PeerConnections, admission};
 use crate::transport::certificates::PeerTls;
@@ -145,8 +146,11 @@ impl StartDriver {
 
     fn query(&mut self, url: String, mut question: Question) {
         if question.wants_to_join {
-            question.acl_tokens.clone_from(&self.starter.acl_tokens);
+            let proof = TokenProof::for_question(&question);
+            question.token_proofs =
+                self.starter.acl_tokens.iter().map(|it| proof.create(*it)).collect();
         }
+        question.lacks_key = self.starter.lacks_key();
         let began = clock::now();
         let requested = self
             .requested

@@ -12,6 +12,7 @@ use config::{ServerConfig, ServerFile};
 use data_dir::zookeeper::Directories;
 use data_dir::{BEFORE_TRIMARAN, DirectoryError, ImportRecord, has_node, unfit};
 use journal::disk::Disk;
+use startup::BootstrapMode;
 use tracing::{info, warn};
 
 /// Fails if ZooKeeper's files contain data that the node would ignore, or if they are on a volume
@@ -130,12 +131,22 @@ fn check_new_node(files: &Directories, config: &ServerConfig) -> Result<(), Dire
     {
         return Err(unfit(directory, why("")));
     }
-    match files.kept().last() {
-        Some(kept) => {
-            Err(unfit(kept, why("move the files back into each version-2 directory, and ")))
-        }
-        None => Ok(()),
+    if let Some(kept) = files.kept().last() {
+        return Err(unfit(kept, why("move the files back into each version-2 directory, and ")));
     }
+    if files.has_note() && config.policy.permission != BootstrapMode::Never {
+        let why = format!(
+            "Trimaran has run here before, but its data directory {} is gone, so this member \
+             would start with an empty tree\n  \
+             try: mount or restore that directory, or restore a backup with `trimaran recover \
+             cluster`\n  \
+             or, to start empty or to get the data from the other servers: delete log.README in {}",
+            config.data_dir.display(),
+            files.names()
+        );
+        return Err(unfit(&files.snapshots, why));
+    }
+    Ok(())
 }
 
 fn check_node(

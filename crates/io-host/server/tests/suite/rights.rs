@@ -607,6 +607,12 @@ fn a_watch_ends_when_its_user_loses_the_permission_or_is_deleted() {
             for (path, body) in [(&*change_path, change), ("/etcdserverpb.KV/Put", write)] {
                 assert_eq!(outcome(send(&mut client, head(path, &root), body).await).await.code, 0);
             }
+            if call == "UserDelete" {
+                // The token is no longer valid, so the whole stream ends.
+                assert!(watch.data().await.is_none());
+                assert_eq!(watch.trailers().await.unwrap().unwrap()["grpc-status"], "14");
+                return;
+            }
             let last: wire::WatchResponse = next(&mut watch, &mut read).await;
             assert!(last.canceled && last.events.is_empty(), "{call}: {last:?}");
         });

@@ -18,6 +18,15 @@ const UNREADABLE: &str = "the file does not contain a complete revocation list i
 const INDIRECT: &str = "the file contains an indirect CRL, which revokes certificates from another issuer and is \
      not supported; use a CRL signed by each issuing CA";
 
+/// A summary of the revoked certificates, for comparison between nodes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Revoked {
+    /// The number of certificates.
+    pub count: u64,
+    /// A hash of their issuers and serial numbers.
+    pub digest: u64,
+}
+
 /// The serial numbers of revoked certificates, keyed by issuer name.
 #[derive(Debug, Default)]
 pub(crate) struct RevocationLists(BTreeMap<String, BTreeSet<Vec<u8>>>);
@@ -69,6 +78,18 @@ impl RevocationLists {
         let Ok((_, parsed)) = X509Certificate::from_der(certificate) else { return true };
         let serials = self.0.get(&parsed.issuer().to_string());
         serials.is_some_and(|serials| serials.contains(&parsed.serial.to_bytes_be()))
+    }
+
+    /// Summarizes the revoked certificates. The order, dates and encoding of the CRLs do not matter.
+    pub(crate) fn summary(&self, hash: fn(&[u8]) -> u64) -> Revoked {
+        let mut revoked = Revoked::default();
+        for (issuer, serials) in &self.0 {
+            for serial in serials {
+                revoked.count += 1;
+                revoked.digest ^= hash(&[issuer.as_bytes(), serial].concat());
+            }
+        }
+        revoked
     }
 
     /// Returns true if any CRL could revoke a certificate that `authorities` would accept.

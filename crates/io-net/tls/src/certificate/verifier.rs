@@ -26,7 +26,7 @@ pub(crate) struct Trust {
     pub(crate) authorities: Vec<CertificateDer<'static>>,
     pub(crate) roots: Roots,
     /// The most recent CRLs that were loaded successfully.
-    revocations: RevocationLists,
+    pub(crate) revocations: RevocationLists,
     /// The trusted certificates that are revoked, or are signed by another revoked trusted
     /// certificate. They are tracked separately because webpki treats every trusted certificate as
     /// a root, so the remote side can omit them from its chain.

@@ -1,5 +1,6 @@
 //! Accepts and dials connections, and reloads certificates when their files change.
 
+use crate::certificate::revocations::Revoked;
 use crate::certificate::{Certificate, server_name};
 use crate::config::files::{FileContents, FilePart};
 use crate::config::options::{Loaded, Options, Role};
@@ -216,6 +217,14 @@ impl Security {
     #[must_use]
     pub fn rejects_all(&self) -> bool {
         self.read.lock().list_failures >= LIST_FAILURES_MAX
+    }
+
+    /// Summarizes the revocation lists in use. Returns `None` if no CA is configured, in which case
+    /// certificates are not verified against one.
+    #[must_use]
+    pub fn revoked(&self, hash: fn(&[u8]) -> u64) -> Option<Revoked> {
+        self.options.files.authorities.as_ref()?;
+        Some(self.loaded.borrow().trust.revocations.summary(hash))
     }
 
     /// Returns whether the last reload failed, for each of `certificate`, `crl` and `ca`.

@@ -184,6 +184,13 @@ pub enum Change {
         /// The index of the last deletion that the node has processed.
         until: Index,
     },
+    /// Confirms that a node has checkpoints of its replicas of a rebuilt keyspace.
+    Stored {
+        /// The node's ID.
+        node: NodeId,
+        /// The group of the keyspace's first shard.
+        first_group: GroupId,
+    },
     /// Changes the nodes or the preferred leader of a shard.
     Assign {
         /// The shard's group.
@@ -288,9 +295,18 @@ base::variants!(Change {
     55 => Protect { node: Fixed, level },
     56 => InheritProtection(level),
     57 => RememberAcls(seen),
+    58 => Stored { node: Fixed, first_group },
 });
 
 impl Change {
+    /// Returns true if this change only reports how far a rebuild has got.
+    pub const fn is_progress(&self) -> bool {
+        matches!(
+            self,
+            Self::UpdateRebuild(_, RebuildUpdate::Progress(_) | RebuildUpdate::Round { .. })
+        )
+    }
+
     /// Returns true if this change can alter the set of voters.
     pub const fn changes_voters(&self) -> bool {
         matches!(
@@ -348,6 +364,7 @@ impl Change {
             | Self::Users(UsersChange::Open | UsersChange::Close) => Version::V2,
             Self::Identify(_) | Self::Retire { .. } | Self::Moved { .. } => Version::V2,
             Self::RememberAcls(_) => Version::V2,
+            Self::Stored { .. } => Version::V4,
             Self::Bootstrap(_)
             | Self::Publish { .. }
             | Self::RaiseVersion(_)

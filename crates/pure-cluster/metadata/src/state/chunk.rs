@@ -1,11 +1,13 @@
 //! Encodes the metadata checkpoint, which always consists of a single chunk.
 
+use super::keyspaces::replaced::{REPLACED_MAX, Replaced};
 use super::keyspaces::tombstones::HOLDERS_MAX;
 use super::members::URLS_BYTES_MAX;
 use super::{AccessControl, Keyspaces, Membership, Metadata, Rebuilds, Versions};
 use crate::member::ZONE_BYTES_MAX;
 use crate::rebuild::CURSOR_BYTES_MAX;
 use crate::users::Users;
+use crate::users::grants::GRANTS_MAX;
 use crate::version::Version;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -44,6 +46,9 @@ const _: () = {
     let rebuild =
         3 * FIELDS_BYTES + CURSOR_BYTES_MAX + GROUPS_MAX * 21 + (MEMBERS_MAX + KEYSPACES_MAX) * 10;
     let bytes = rebuild
+        + REPLACED_MAX * FIELDS_BYTES
+        + MEMBERS_MAX * 10
+        + GRANTS_MAX * 8
         + MEMBERS_MAX * member
         + URLS_BYTES_MAX
         + REMOVED_MEMBERS_MAX * removed
@@ -87,7 +92,12 @@ impl Metadata {
             identity = Some(ClusterIdentity(reader.u64()?)).filter(|it| it.0 > 0);
             access.take_v2(&mut reader)?;
         }
-        let rebuilds = Box::new(Rebuilds::take(&mut reader)?);
+        let mut replaced = Replaced::default();
+        if versions.cluster() >= Some(Version::V4) {
+            access.users.recent_grants = Codec::take(&mut reader)?;
+            replaced = Replaced::take(&mut reader)?;
+        }
+        let rebuilds = Box::new(Rebuilds::take(&mut reader, replaced)?);
         reader.finish()?;
         Ok(Self { identity, members, keyspaces, rebuilds, access, versions, applied })
     }
@@ -108,6 +118,10 @@ impl Metadata {
             self.members.put_v2(bytes);
             bytes.put_u64(self.identity.unwrap_or_default().0);
             self.access.put_v2(bytes);
+        }
+        if self.version() >= Version::V4 {
+            self.users().recent_grants.put(bytes);
+            self.rebuilds.replaced.put(bytes);
         }
         // The rebuilds must come last, because they are omitted entirely until the first rebuild.
         self.rebuilds.put(bytes);

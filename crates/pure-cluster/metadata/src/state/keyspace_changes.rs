@@ -82,7 +82,8 @@ impl Metadata {
     }
 
     fn update_rebuild(&mut self, id: Index, update: RebuildUpdate) -> Result<(), KeyspaceError> {
-        if self.rebuilds.update(&mut self.keyspaces, id, update)? {
+        let version = self.version();
+        if self.rebuilds.update(&mut self.keyspaces, version, id, update)? {
             self.remove_lost_holders();
         }
         Ok(())

@@ -60,6 +60,7 @@ use alloc::vec::Vec;
 use base::{ClusterIdentity, GroupId, Index, NodeId, invariant};
 use journal::record::Owner;
 pub use keyspaces::Keyspaces;
+pub use keyspaces::replaced::ReplacedShards;
 use members::CurrentEntry;
 pub use members::Membership;
 use model::servers::Server;
@@ -240,6 +241,9 @@ impl Metadata {
                 self.keyspaces.on_settled(entry.index, group, assigned)
             }
             Change::Cleared { node, until } => self.keyspaces.on_cleared(node, until),
+            Change::Stored { node, first_group } => {
+                self.rebuilds.on_stored(&self.keyspaces, node, first_group)
+            }
             Change::Protect { node, level } if entry.version >= Version::V2 => {
                 self.access.protect(&self.members, node, level)
             }
@@ -250,7 +254,11 @@ impl Metadata {
                 return Some(ChangeOutcome::NoSuchKeyspace);
             }
             Change::Users(change) => {
-                return Some(ChangeOutcome::Users(self.access.change_users(&self.members, change)));
+                return Some(ChangeOutcome::Users(self.access.change_users(
+                    &self.members,
+                    entry.version,
+                    change,
+                )));
             }
             Change::Identify(_) | Change::Publish { .. } | Change::Protect { .. } => {}
             other => return self.apply_to_members(other),
@@ -330,9 +338,16 @@ impl Metadata {
     /// keyspace keeps either its new or its old shards.
     pub fn end_rebuild(&mut self, keeps_new_shards: bool) {
         if keeps_new_shards {
-            self.rebuilds.force_switch(&mut self.keyspaces);
+            let version = self.version();
+            self.rebuilds.force_switch(&mut self.keyspaces, version);
         }
         self.rebuilds.forget(&mut self.keyspaces);
+    }
+
+    /// Gives a keyspace the shards back that a rebuild has replaced. They have no holders, so only
+    /// [`Self::rescued`] makes the metadata valid again.
+    pub fn revert_rebuild(&mut self, old: &ReplacedShards) {
+        self.keyspaces.revert(old);
     }
 
     /// Converts the metadata for a new cluster in which `me` is the only member and holds all

@@ -9,6 +9,7 @@
 //! abandon such a shard only if the remaining members cannot form a majority of it.
 
 use super::keyspaces::Keyspaces;
+use super::keyspaces::replaced::{Replaced, ReplacedShards};
 use super::members::Membership;
 use crate::codec::Trailing;
 use crate::keyspace::{Keyspace, KeyspaceError};
@@ -16,6 +17,7 @@ use crate::rebuild::{
     CURSOR_BYTES_MAX, CancelReason, CopyProgress, OnlineCopy, Rebuild, RebuildKind, RebuildPlan,
     RebuildStage, RebuildUpdate, SpaceCheck,
 };
+use crate::version::Version;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use base::codec::{Codec, CodecError, Fixed, Format, List, Reader};
@@ -34,6 +36,8 @@ pub struct Rebuilds {
     filled: BTreeSet<KeyspaceId>,
     /// The sizes of the most recent rebuild, if it was started at cluster version 2 or later.
     sizes: Option<SpaceCheck>,
+    /// The shards that the latest rebuilds have replaced. Their keyspaces exist (I239).
+    pub(super) replaced: Replaced,
 }
 
 impl Rebuilds {
@@ -47,13 +51,13 @@ impl Rebuilds {
     }
 
     /// Decodes the state from the end of a checkpoint.
-    pub(super) fn take(reader: &mut Reader) -> Result<Self, CodecError> {
+    pub(super) fn take(reader: &mut Reader, replaced: Replaced) -> Result<Self, CodecError> {
         if reader.left() == 0 {
             return Ok(Self::default());
         }
         let newest = Some(Rebuild::take(reader)?);
         let filled = List::<Fixed, KEYSPACES_MAX>::take(reader)?;
-        Ok(Self { newest, filled, sizes: Trailing::take(reader)? })
+        Ok(Self { newest, filled, sizes: Trailing::take(reader)?, replaced })
     }
 
     /// Returns the running rebuild, or the last one if none is running.
@@ -64,6 +68,23 @@ impl Rebuilds {
     /// Returns the size of the data that the most recent rebuild copies, if it was recorded.
     pub const fn sizes(&self) -> Option<SpaceCheck> {
         self.sizes
+    }
+
+    /// Returns the shards that the latest rebuilds have replaced, newest first.
+    pub fn replaced(&self) -> impl Iterator<Item = &ReplacedShards> {
+        self.replaced.newest_first()
+    }
+
+    /// Returns the keyspace whose replaced shards must be kept, because no quorum has checkpoints of
+    /// its new shards yet, and the nodes that have.
+    pub fn unreleased(&self) -> Option<(KeyspaceId, &[NodeId])> {
+        self.replaced.unreleased()
+    }
+
+    pub(super) fn on_stored(&mut self, keyspaces: &Keyspaces, node: NodeId, first_group: GroupId) {
+        if let Some(keyspace) = keyspaces.of_shard(first_group) {
+            self.replaced.on_stored(keyspace, node);
+        }
     }
 
     /// Returns true if the keyspace is the temporary one that holds the new shards of a rebuild.
@@ -179,6 +200,7 @@ impl Rebuilds {
     pub(super) fn update(
         &mut self,
         keyspaces: &mut Keyspaces,
+        version: Version,
         id: Index,
         update: RebuildUpdate,
     ) -> Result<bool, KeyspaceError> {
@@ -211,7 +233,9 @@ impl Rebuilds {
             (RebuildStage::Copying, RebuildUpdate::Switch(revision)) => {
                 rebuild.highest_revision = rebuild.highest_revision.max(revision);
                 self.filled.remove(&rebuild.target());
-                self.filled.insert(rebuild.keyspace());
+                let were_filled = !self.filled.insert(rebuild.keyspace());
+                let old = keyspaces.get(rebuild.keyspace()).filter(|_| version >= Version::V4);
+                old.into_iter().for_each(|it| self.replaced.add(it, were_filled));
                 // The old shards have stopped serving or have no quorum, so no tombstone is needed.
                 keyspaces.replace(&rebuild.name, rebuild.target());
                 rebuild.stage = RebuildStage::Switched;
@@ -259,6 +283,7 @@ impl Rebuilds {
     /// Ends the rebuild of a keyspace that was deleted.
     pub(super) fn on_keyspace_deleted(&mut self, keyspaces: &mut Keyspaces, id: KeyspaceId) {
         self.filled.remove(&id);
+        self.replaced.forget(id);
         match self.newest.as_mut().filter(|it| it.keyspace() == id) {
             Some(Rebuild { stage: stage @ RebuildStage::Switched, .. }) => {
                 *stage = RebuildStage::Done
@@ -269,11 +294,11 @@ impl Rebuilds {
     }
 
     /// Switches a running rebuild to its new shards, whichever stage it has reached.
-    pub(super) fn force_switch(&mut self, keyspaces: &mut Keyspaces) {
+    pub(super) fn force_switch(&mut self, keyspaces: &mut Keyspaces, version: Version) {
         let Some(rebuild) = self.newest.as_mut().filter(|it| it.can_be_cancelled()) else { return };
         rebuild.stage = RebuildStage::Copying;
         let id = rebuild.id;
-        let outcome = self.update(keyspaces, id, RebuildUpdate::Switch(0));
+        let outcome = self.update(keyspaces, version, id, RebuildUpdate::Switch(0));
         invariant!(I239, outcome == Ok(true));
     }
 
@@ -288,6 +313,7 @@ impl Rebuilds {
     pub(super) fn validate(&self, keyspaces: &Keyspaces, applied: Index) {
         invariant!(I236, self.newest().is_none_or(|it| it.id <= applied));
         invariant!(I239, self.filled.iter().all(|id| keyspaces.get(*id).is_some()));
+        invariant!(I239, self.replaced().all(|it| keyspaces.get(it.keyspace).is_some()));
         if let Some(rebuild) = self.newest().filter(|it| it.is_running()) {
             let first_group = |id| keyspaces.get(id)?.group(0);
             invariant!(I239, self.filled.contains(&rebuild.target()), "{rebuild:?}");

@@ -5,14 +5,18 @@
 //! hashed before they reach this module.
 
 mod encode;
+pub mod grants;
 
 use crate::protection::Protection;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use base::checksum::hash64;
 use base::limits::{USER_NAME_BYTES_MAX, USERS_BYTES_MAX};
 use base::{KeyspaceId, invariant};
 use bytes::Bytes;
+use grants::{Grant, RecentGrants};
 pub use model::Need;
+use model::digest::digest;
 
 /// The name of both the superuser and the role that permits everything.
 pub const ROOT: &[u8] = b"root";
@@ -65,6 +69,8 @@ pub struct Users {
     /// The protection level that applies while authentication is disabled. It is encoded separately
     /// by the metadata, from cluster version 2 on.
     pub(crate) protection: Protection,
+    /// The order of the latest grants. It is encoded separately by the metadata.
+    pub recent_grants: RecentGrants,
     /// The auth revision, which increases with every change.
     revision: u64,
     /// The number of changes as etcd counts them, which excludes no-ops and enabling
@@ -666,6 +672,12 @@ impl User {
 }
 
 impl Scope {
+    /// Returns the grant of a permission for this scope to `role`.
+    #[must_use]
+    pub fn grant_to(&self, role: &[u8]) -> Grant {
+        Grant(digest(&[hash64(role), self.keyspace.0, hash64(&self.key), hash64(&self.range_end)]))
+    }
+
     const fn cost(&self) -> usize {
         cost(&self.key) + self.range_end.len()
     }

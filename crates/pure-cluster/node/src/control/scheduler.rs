@@ -5,6 +5,9 @@
 //! therefore starts a *round* that also includes every other group whose checkpoint is worth the
 //! cost. The checkpoints in a round are written one at a time.
 //!
+//! A *milestone*, such as a new keyspace, gets a checkpoint of its own group only. The metadata does
+//! not wait for a round to end, but takes at most every other turn in it.
+//!
 //! A job that fails because the disk is full does not stop the node. It is retried later.
 
 use super::planner::keyspaces::planned;
@@ -43,6 +46,8 @@ pub(crate) struct JobScheduler {
     checkpoint_wanted: bool,
     /// The groups that remain to be checkpointed in the current round.
     round: VecDeque<GroupId>,
+    /// The group of the last checkpoint that was started.
+    last_started: Option<GroupId>,
     /// The earliest time at which a full disk may trigger another round. This does not delay
     /// checkpoints that are due anyway.
     cleanup_at: Time,
@@ -56,6 +61,7 @@ impl JobScheduler {
             has_started: false,
             checkpoint_wanted: false,
             round: VecDeque::new(),
+            last_started: None,
             cleanup_at: Time::ZERO,
         }
     }
@@ -84,8 +90,11 @@ impl JobScheduler {
         {
             start_maintenance(host, now, ops, out);
         }
+        forget_unaffordable_milestones(host);
         self.checkpoint_wanted |= (host.groups.touched()).any(|it| {
-            it.checkpoints.is_due(it.machine()) || it.checkpoints.stored.is_missing_fallback()
+            it.checkpoints.is_due(it.machine())
+                || it.checkpoints.stored.is_missing_fallback()
+                || it.checkpoints.stored.has_unsaved_milestone()
         });
         // A round continues after a failed checkpoint, because another group's checkpoint may free
         // enough space.
@@ -111,6 +120,7 @@ impl JobScheduler {
             // A missing fallback checkpoint only concerns its own group.
             let is_due = host.groups.awake().any(|it| it.checkpoints.is_due(it.machine()));
             let is_wanted = |it: &Replica| match is_due {
+                _ if awaits_milestone_checkpoint(it) => true,
                 true => belongs_in_round(&host.disk, it),
                 false => {
                     (it.checkpoints.stored.is_missing_fallback() || can_free_space(&host.disk, it))
@@ -130,6 +140,10 @@ impl JobScheduler {
                 host.disk.space.no_checkpoint_needed();
                 report_free_space(&host.disk, out);
             }
+        } else if self.last_started != Some(GroupId::METADATA)
+            && host.groups.get(GroupId::METADATA).is_some_and(awaits_milestone_checkpoint)
+        {
+            self.round.push_front(GroupId::METADATA);
         }
         let is_reserve_used_up =
             base::mutant!(ExhaustedLogKeepsFallback, host.disk.is_reserve_used_up(), false);
@@ -146,6 +160,7 @@ impl JobScheduler {
                 replica.checkpoints.maybe_begin(turn, &replica.log, &replica.state)
             });
             if begun == Some(true) {
+                self.last_started = Some(group);
                 return;
             }
         }
@@ -347,6 +362,26 @@ impl JobScheduler {
         }
         if !was_full && host.disk.space.is_full() {
             report_full_disk(host, now, why, out);
+        }
+    }
+}
+
+fn awaits_milestone_checkpoint(replica: &Replica) -> bool {
+    replica.checkpoints.stored.has_unsaved_milestone() && replica.checkpoints.is_idle()
+}
+
+/// Gives up on the checkpoints for milestones if they would fill the disk.
+fn forget_unaffordable_milestones(host: &mut ReplicaHost) {
+    let space = &host.disk.space;
+    let is_unaffordable = |it: &&Replica| {
+        let bytes = || checkpoint_bytes(it) + it.checkpoints.stored.since();
+        awaits_milestone_checkpoint(it)
+            && (space.is_full() || !space.account.has_space_for(bytes()))
+    };
+    let groups = host.groups.touched().filter(is_unaffordable).map(|it| it.log.sender.group);
+    for group in Vec::from_iter(groups) {
+        if let Some(replica) = host.groups.get_mut(group) {
+            replica.checkpoints.stored.forget_milestone();
         }
     }
 }

@@ -18,6 +18,10 @@
 //!   remove:  stop the replica --> delete its checkpoints --> release its log
 //! ```
 //!
+//! If a rebuild has replaced the shard, its files stay until a quorum has a checkpoint of each new
+//! shard, and so does this node if it is a holder. Until then, they may be all that
+//! `recover quorum` can use.
+//!
 //! A repaired log does not record its assignment (see [`LogState`]). Its removal therefore starts
 //! with a *tombstone*, a record that invalidates the log but preserves the vote. A node that finds
 //! a tombstone at startup deletes the checkpoints.
@@ -43,7 +47,7 @@ use crate::state::FIRST_ERA;
 use crate::state::machine::GroupMachine;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use base::{Ballot, GroupId, Incarnation, Index, Lsn, NodeId, Time, invariant};
+use base::{Ballot, GroupId, Incarnation, Index, KeyspaceId, Lsn, NodeId, Time, invariant};
 use bytes::Bytes;
 use consensus::contract::{Input, Stable};
 use consensus::kind::ProtocolKind;
@@ -54,7 +58,7 @@ use journal::checkpoint::Contents;
 use journal::history::GroupRecovered;
 use journal::record::{Record, RecordKind};
 use journal::wal::Wal;
-use metadata::keyspace::{ServiceKind, Shard};
+use metadata::keyspace::{Keyspace, ServiceKind, Shard};
 use metadata::state::Metadata;
 use model::UnknownOutcome;
 
@@ -102,6 +106,8 @@ struct Orphan {
 enum RemovalStep {
     /// The tombstone at this position must be durable before the checkpoints are deleted.
     AwaitingTombstone(Lsn),
+    /// The files are kept until the shards that replace them in this keyspace are durable.
+    AwaitingReplacement(KeyspaceId),
     /// The checkpoints can be deleted.
     Ready,
     /// A job is deleting the checkpoints.
@@ -282,6 +288,14 @@ impl ShardReconciler {
         self.clearing.keys().chain(self.creating.keys()).copied()
     }
 
+    /// Like [`Self::in_transition`], but without the replaced shards that are being kept.
+    pub(super) fn unconfirmed(&self) -> impl Iterator<Item = GroupId> {
+        let is_kept = |it: &GroupId| {
+            matches!(self.clearing.get(it), Some(RemovalStep::AwaitingReplacement(_)))
+        };
+        self.in_transition().filter(move |it| !is_kept(it))
+    }
+
     /// Returns true if this node may have had a replica of the shard before its last restart.
     pub(super) fn may_have_held(&self, shard: &Shard) -> bool {
         self.first_current.is_none_or(|current| shard.made <= current)
@@ -412,9 +426,15 @@ impl ShardReconciler {
         if self.creating.values().any(Creation::is_writing) {
             return;
         }
+        // No other node could supply the entry that created the shard if its record were damaged.
+        let sole =
+            host.groups.get(GroupId::METADATA).filter(|it| it.log.members().is_alone(it.log.me));
+        let is_saved =
+            |entry| sole.is_none_or(|it| !it.checkpoints.stored.has_unsaved_milestone_up_to(entry));
         let mut batch = Vec::new();
         for (group, creation) in &mut self.creating {
             if let CreationStep::AwaitingRecord(lsn) = creation.step
+                && is_saved(creation.assignment)
                 && lsn <= host.disk.durable()
                 && batch.len() < BATCH_MAX
             {
@@ -518,7 +538,13 @@ impl ShardReconciler {
         }
         replica.checkpoints.stored.value_chunks.in_use().for_each(|it| it.mark_deleted());
         let (retained, machine) = replica.into_parts();
-        self.clearing.insert(group, begin_removal(host, group, &retained));
+        let replaced =
+            host.metadata().and_then(|it| it.rebuilds().replaced().find(|it| it.contains(group)));
+        let step = match base::mutant!(OldShardsDeletedAtSwitch, replaced, None) {
+            Some(old) => RemovalStep::AwaitingReplacement(old.keyspace),
+            None => begin_removal(host, group, &retained),
+        };
+        self.clearing.insert(group, step);
         self.retained_votes.insert(group, retained);
         out.push(Action::job(JobKind::drop_state(machine)));
     }
@@ -549,9 +575,17 @@ impl ShardReconciler {
     /// durable yet.
     fn delete_checkpoints(&mut self, host: &ReplicaHost, out: &mut Vec<Action>) {
         let mut groups = BTreeSet::new();
+        let mut verdicts = BTreeMap::new();
         for (group, step) in &mut self.clearing {
             let is_ready = match *step {
                 RemovalStep::AwaitingTombstone(lsn) => lsn <= host.disk.durable(),
+                RemovalStep::AwaitingReplacement(id) => {
+                    // The shard's log keeps all later segments, which must not fill the disk.
+                    !host.disk.space.account.has_space_for(host.disk.wal.bytes_kept_by(*group))
+                        || *verdicts
+                            .entry(id)
+                            .or_insert_with(|| may_delete_replaced_shards(host, id))
+                }
                 RemovalStep::Ready => true,
                 RemovalStep::Deleting => false,
             };
@@ -574,6 +608,29 @@ impl ShardReconciler {
             disk.wal.release(group, Index(u64::MAX));
         }
     }
+}
+
+/// Returns true if this node has checkpoints of all of a keyspace's shards that it is to hold, or has
+/// no space for them.
+pub(super) fn has_stored(host: &ReplicaHost, keyspace: &Keyspace) -> bool {
+    let is_stored =
+        |it: &Replica| host.groups.is_filled(it) && !it.checkpoints.stored.has_unsaved_milestone();
+    let mut own = keyspace.shards.iter().filter(|it| it.since(host.own.me).is_some());
+    own.all(|shard| host.groups.get(shard.group).is_some_and(is_stored))
+}
+
+/// Returns true if a quorum and this node have checkpoints of the keyspace's current shards, or if
+/// this node needs the space of the replaced ones.
+fn may_delete_replaced_shards(host: &ReplicaHost, id: KeyspaceId) -> bool {
+    let Some(keyspace) = host.groups.keyspace(id) else { return true };
+    let space = &host.disk.space;
+    let is_released = host.groups.get(GroupId::METADATA).is_some_and(|it| {
+        let unreleased = it.machine().metadata().and_then(|it| it.rebuilds().unreleased());
+        unreleased.is_none_or(|(it, _)| it != id) && !it.checkpoints.stored.has_unsaved_milestone()
+    });
+    space.is_full()
+        || keyspace.shards.iter().any(|it| space.account.has_rejected(it.group))
+        || is_released && has_stored(host, keyspace)
 }
 
 /// Starts removing a replica's files, and returns the first step.

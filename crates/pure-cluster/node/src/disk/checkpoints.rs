@@ -52,6 +52,10 @@ pub(crate) struct StoredCheckpoints {
     /// True if the log does not reach back to the older checkpoint, or to the empty state if there
     /// is no older checkpoint.
     is_missing_fallback: bool,
+    /// The index of the latest *milestone*: an entry whose loss would cost much more than the writes
+    /// that follow it, such as the creation of a keyspace. It gets a checkpoint right away, so that
+    /// it does not depend on a single log record.
+    milestone: Index,
     /// The checkpoint in progress. There is at most one, because a second job would delete the
     /// first job's files as leftovers (I221).
     writing: Option<CheckpointInProgress>,
@@ -99,6 +103,26 @@ impl StoredCheckpoints {
     /// checkpoint. This is the case after a restore, an install or a repair.
     pub(crate) const fn is_missing_fallback(&self) -> bool {
         self.is_missing_fallback
+    }
+
+    /// Records that the state at `index` includes a milestone.
+    pub(crate) fn on_milestone(&mut self, index: Index) {
+        self.milestone = base::mutant!(MilestoneNotCheckpointed, index, Index::ZERO);
+    }
+
+    /// Leaves the milestone to the next regular checkpoint.
+    pub(crate) const fn forget_milestone(&mut self) {
+        self.milestone = Index::ZERO;
+    }
+
+    /// Returns true if a milestone up to `index` may not be in a checkpoint yet.
+    pub(crate) fn has_unsaved_milestone_up_to(&self, index: Index) -> bool {
+        self.newest.as_ref().map_or(Index::ZERO, |it| it.contents.index) < self.milestone.min(index)
+    }
+
+    /// Returns true if the latest milestone is not in a checkpoint yet.
+    pub(crate) fn has_unsaved_milestone(&self) -> bool {
+        self.has_unsaved_milestone_up_to(self.milestone)
     }
 
     /// Counts an appended entry whose body has `body` bytes. This includes the record overhead,

@@ -145,7 +145,17 @@ impl Authorizer {
                 let mut granted = self.rights.of_request(users, &request)?;
                 request.write_rights = granted.write_rights;
                 if !granted.sessions.is_empty() && is_sharded(&host.groups, request.keyspace) {
-                    granted.skip_own_sessions(&request.body);
+                    granted.skip_own_sessions(&request.body, &[]);
+                    // Each further fingerprint adds a chance of a false match, so only accept them
+                    // if the sessions' keys cannot be read.
+                    if !granted.sessions.is_empty() && !has_all_leaders(host, now, request.keyspace)
+                    {
+                        let earlier = self.rights.earlier_write_rights(users, &request);
+                        granted.skip_own_sessions(&request.body, earlier);
+                    }
+                }
+                if granted.write_rights.is_some() && host.version >= Version::V4 {
+                    self.rights.confine(users, &mut request);
                 }
                 if request.consistency.is_weak()
                     && request.target_keyspace().is_some()
@@ -362,6 +372,12 @@ impl Authorizer {
 /// Returns true if a keyspace is known to have more than one shard.
 fn is_sharded(groups: &Groups, keyspace: KeyspaceId) -> bool {
     groups.keyspace(keyspace).is_some_and(|it| it.spread().count > 1)
+}
+
+/// Returns true if every shard of a keyspace is known to have a leader.
+fn has_all_leaders(host: &ReplicaHost, now: Time, keyspace: KeyspaceId) -> bool {
+    let mut shards = host.groups.keyspace(keyspace).into_iter().flat_map(|it| &it.shards);
+    shards.all(|it| host.leaders().has_leader(now, it.group) == Some(true))
 }
 
 /// Returns true if the local auth state was recently confirmed to be current. Heartbeats from the

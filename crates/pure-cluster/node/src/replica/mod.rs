@@ -305,7 +305,11 @@ impl Replica {
                 .extend(indexes.map_while(|it| self.log.protocol().entry(it).cloned()));
         }
         let ballot = self.state.place.ballot;
+        let opened_by = self.state.machine.opened_by();
         self.apply_entries(turn, commit);
+        if self.state.machine.opened_by() > opened_by {
+            self.checkpoints.stored.on_milestone(self.state.place.index);
+        }
         if turn.halt.is_none() {
             self.writes.resolve_old_writes(turn.group_time, &self.log, &self.state);
         }
@@ -371,6 +375,9 @@ impl Replica {
                 // because it also needs a checkpoint.
                 let added = state.machine.large_values().bytes.saturating_sub(before);
                 checkpoints.stored.on_values_copied(added.saturating_sub(entry.body.len() as u64));
+            }
+            if response.is_some() && state.machine.is_milestone(entry) {
+                checkpoints.stored.on_milestone(index);
             }
             let work = state.service().map_or(0, any_model::State::last_work);
             turn.budget.charge(group, WorkKind::Entries, work);

@@ -689,6 +689,12 @@ pub enum WatchEvent {
         /// The watches from the progress request that belong to this shard.
         all: Vec<WatchKey>,
     },
+    /// The watch has moved to the new shards of its keyspace, and has received all earlier events.
+    /// Its client must learn the revision, because the new shards have no history to resume from.
+    Moved {
+        /// The revision at which the new shards start.
+        revision: Revision,
+    },
     /// The watch was closed because the history it needs has been compacted.
     NotRetained {
         /// The oldest revision that can be watched.

@@ -17,7 +17,7 @@ use metadata::state::change::Change;
 use metadata::state::{LocalNode, Metadata};
 use model::LargeValues;
 use model::machine::entry;
-use model::machine::rebuild::RebuildState;
+use model::machine::rebuild::{RebuildState, ShardPhase};
 use model::value::ValueNeeds;
 use model::{BadRequest, Metered, Summary, Version, WriteNumber};
 use placement::sizing::DataSize;
@@ -149,6 +149,18 @@ impl GroupMachine {
     /// Returns the rebuild progress of a loaded shard.
     pub fn rebuild_state(&self) -> RebuildState {
         self.service().map(State::rebuild_state).copied().unwrap_or_default()
+    }
+
+    /// Returns true if an entry that has a response changes keyspaces, users or members.
+    pub(crate) fn is_milestone(&self, entry: &Entry) -> bool {
+        matches!(self, Self::Metadata(_))
+            && Change::decode_authorized(&entry.body).is_ok_and(|(_, it)| !it.is_progress())
+    }
+
+    /// Returns the rebuild that has opened this shard, if there is one and the shard is still open.
+    pub(crate) fn opened_by(&self) -> Option<Index> {
+        let RebuildState { rebuild, phase, .. } = self.rebuild_state();
+        (rebuild > Index::ZERO && phase == ShardPhase::Open).then_some(rebuild)
     }
 
     /// Returns the size of the shard's large values, which are stored on disk.

@@ -138,6 +138,12 @@ fn golden_zookeeper_entries_are_unchanged() {
             time_ms: 9,
             transactions: vec![vec![Op::Delete { path: "/zookeeper/quota/a".into(), version: 1 }]],
         },
+        Command::WriteQuotasV4 {
+            session,
+            credentials: [].into(),
+            time_ms: 9,
+            transactions: vec![],
+        },
     ];
     assert_commands::<zookeeper::Data>("entries-zookeeper", commands);
 }
@@ -209,9 +215,11 @@ fn golden_consul_entries_are_unchanged() {
         Action::Renew { new_leader: true, ids: vec![4] },
     ];
     let action = Action::Txn { ops, wants_rows: true };
-    let txn = Command { token: Some(Secret([1; 32])), action };
+    let txn = Command { token: Some(Secret([1; 32])), action, writable: None };
+    let writable = Some(vec![consul::RowRange { start: "a".into(), end: Some("b".into()) }]);
+    let confined = Command { token: None, action: Action::DestroySession(id), writable };
     let actions = actions.into_iter().chain(actions_of_agents(node, service, check));
-    let commands = actions.map(Command::from).chain([txn]).collect();
+    let commands = actions.map(Command::from).chain([txn, confined]).collect();
     assert_commands::<consul::Data>("entries-consul", commands);
 }
 
@@ -298,6 +306,7 @@ fn golden_metadata_entries_are_unchanged() {
         Change::CreateKeyspace(keyspace),
         Change::DeleteKeyspace(KeyspaceId(7)),
         Change::Cleared { node, until: Index(4) },
+        Change::Stored { node, first_group: group },
         Change::Assign { group, nodes: vec![node], leader: node },
         Change::Settled { group, assigned: Index(4) },
         Change::Drain { node, on: true },

@@ -238,6 +238,15 @@ fn kept_shards(disk: &MemoryDisk) -> Vec<String> {
     rescue::choose(&[look(disk)]).unwrap().shards.into_iter().map(|it| it.keyspace).collect()
 }
 
+/// Stops the first node and leaves only its log, as if no checkpoint had been written yet.
+fn kill_before_checkpoints(cluster: &mut Cluster) {
+    cluster.kill(0);
+    let disk = &mut cluster.disks[0];
+    let files = disk.contents().map(|(file, _)| file.to_owned());
+    let files = files.filter(|it| it.starts_with("state-")).collect();
+    disk.sync(DiskOp::Remove { files }).unwrap();
+}
+
 /// Regression test: the report listed the new shards as kept, but they were dropped, along with
 /// every write since the resharding.
 #[test]
@@ -253,7 +262,7 @@ fn a_rescue_keeps_the_new_shards_if_only_the_entry_for_the_switch_is_lost() {
     let rebuild = metadata(&cluster).rebuilds().newest().unwrap().clone();
     let switch = RebuildUpdate::Switch(rebuild.highest_revision);
     let entry = Change::UpdateRebuild(rebuild.id, switch).encode();
-    cluster.kill(0);
+    kill_before_checkpoints(&mut cluster);
     damage_record(&mut cluster.disks[0], &entry);
     assert!(plan(&cluster.disks[..1]).metadata.lost_entries > 0);
     assert_eq!(kept_shards(&cluster.disks[0]), ["default", "orders", "orders", "orders"]);
@@ -282,7 +291,7 @@ fn a_rescue_replaces_damaged_old_shards_with_complete_new_ones_that_never_opened
     let rebuild = metadata(&cluster).rebuilds().newest().unwrap().clone();
     let switch = Change::UpdateRebuild(rebuild.id, RebuildUpdate::Switch(rebuild.highest_revision));
     let open = encode_step(rebuild.id, ShardPhase::Open);
-    cluster.kill(0);
+    kill_before_checkpoints(&mut cluster);
     damage_record(&mut cluster.disks[0], &switch.encode());
     while !occurrences(&cluster.disks[0], &open).is_empty() {
         damage_record(&mut cluster.disks[0], &open);
@@ -311,7 +320,7 @@ fn a_rescue_does_not_use_the_complete_new_shards_of_a_cancelled_resharding() {
     cluster.run(|it| !metadata(it).rebuilds().newest().unwrap().is_running());
     wait(&mut cluster, Duration::from_secs(1));
 
-    cluster.kill(0);
+    kill_before_checkpoints(&mut cluster);
     damage_record(&mut cluster.disks[0], &Change::UpdateRebuild(rebuild, cancel).encode());
     damage_record(&mut cluster.disks[0], keys[0].as_bytes());
     assert_eq!(kept_shards(&cluster.disks[0]), ["default", "orders", "orders"]);
@@ -324,7 +333,7 @@ fn a_rescue_reports_a_shard_as_lost_if_its_initial_copy_is_damaged() {
     begin_resharding(&mut cluster, &["customer-0/name".into()]);
     cluster.run(|it| !metadata(it).rebuilds().newest().unwrap().is_running());
     wait(&mut cluster, Duration::from_secs(1));
-    cluster.kill(0);
+    kill_before_checkpoints(&mut cluster);
     // Damage the key in the log of the old shard, and then in that of the new one.
     for _ in 0..2 {
         damage_record(&mut cluster.disks[0], b"customer-0/name");
@@ -335,17 +344,18 @@ fn a_rescue_reports_a_shard_as_lost_if_its_initial_copy_is_damaged() {
 /// Regression test: the report said that no directory had a usable copy, although the member that
 /// had missed the resharding still had all keys.
 #[test]
-fn a_rescue_points_out_a_directory_that_has_the_old_shards_of_a_lost_keyspace() {
+fn a_rescue_falls_back_on_a_directory_that_has_the_old_shards_of_a_lost_keyspace() {
     let mut cluster = Cluster::new();
     begin_resharding(&mut cluster, &["customer-0/name".into()]);
     let outdated = look(&cluster.disks[0]);
     cluster.run(|it| !metadata(it).rebuilds().newest().unwrap().is_running());
     wait(&mut cluster, Duration::from_secs(1));
-    cluster.kill(0);
+    kill_before_checkpoints(&mut cluster);
     for _ in 0..2 {
         damage_record(&mut cluster.disks[0], b"customer-0/name");
     }
-    let name = outdated.name().to_owned();
     let plan = rescue::choose(&[outdated, look(&cluster.disks[0])]).unwrap();
-    assert_eq!(plan.older_copies, [("orders".to_owned(), name)]);
+    let orders = Vec::from_iter(plan.shards.iter().filter(|it| it.keyspace == "orders"));
+    assert_eq!(orders.len(), 2);
+    assert!(orders.iter().all(|it| it.is_replaced && it.held.is_some()), "{orders:?}");
 }

@@ -415,6 +415,27 @@ fn a_user_lease_needs_no_more_shards_than_a_root_lease() {
     }
 }
 
+#[test]
+fn a_lease_that_predates_grants_needs_no_more_shards_than_a_newer_one() {
+    let mut orders = Orders::new(6);
+    let ids: Vec<i64> = (0..20).map(|_| orders.grant("ann")).collect();
+    let mut more = permission(KeyspaceId::named("orders"));
+    (more.scope.key, more.scope.range_end) = ("x".into(), "y".into());
+    for grant in [
+        UsersChange::GrantPermission { role: "a".into(), permission: more },
+        UsersChange::GrantRole { user: "ann".into(), role: "b".into() },
+    ] {
+        change(&mut orders.cluster, 0, grant);
+    }
+    orders.cluster.kill(2);
+    live(&mut orders.cluster, Duration::from_secs(2));
+
+    let of_ann = orders.each("ann", &ids, renewal);
+    assert!(of_ann.contains(&true));
+    assert_eq!(of_ann, orders.each("root", &ids, renewal));
+    assert!(!orders.each("bob", &ids, renewal).contains(&true));
+}
+
 /// No attached key can be forbidden to such a user, so it does not matter who granted the lease.
 #[test]
 fn a_user_who_may_write_every_key_renews_any_lease_that_root_can() {

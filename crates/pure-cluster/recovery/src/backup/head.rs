@@ -10,6 +10,7 @@ use bytes::Bytes;
 use consensus::entry::Place;
 use consensus::kind::ProtocolKind;
 use journal::reserved::{put_reserved, take_newer};
+use node::request::snapshot::Snapshot;
 
 /// The size of the header, in bytes.
 pub(super) const HEAD_BYTES: usize = 112;
@@ -45,6 +46,23 @@ pub struct Head {
 }
 
 impl Head {
+    /// Returns the header for a snapshot of `keyspace` that was taken in `cluster`.
+    #[must_use]
+    pub fn of(cluster: ClusterId, keyspace: KeyspaceId, snapshot: &Snapshot) -> Self {
+        Self {
+            cluster,
+            keyspace,
+            service: snapshot.service(),
+            protocol: snapshot.protocol,
+            place: snapshot.place,
+            log_time: snapshot.log_time,
+            revision: snapshot.revision(),
+            keys: snapshot.keys(),
+            partial: snapshot.is_partial,
+            from_encrypted: false,
+        }
+    }
+
     pub(super) fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(HEAD_BYTES);
         put_reserved(MAGIC, self.cluster, &mut out);

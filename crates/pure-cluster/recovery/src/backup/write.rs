@@ -62,25 +62,7 @@ impl Writing {
     /// Creates an encoder for a snapshot of `keyspace` that was taken in `cluster`.
     #[must_use]
     pub fn new(cluster: ClusterId, keyspace: KeyspaceId, snapshot: Snapshot) -> Self {
-        let place = snapshot.place;
-        let log_time = snapshot.log_time;
-        let revision = snapshot.revision();
-        let keys = snapshot.keys();
-        let service = snapshot.service();
-        let protocol = snapshot.protocol;
-        let partial = snapshot.is_partial;
-        let head = Head {
-            cluster,
-            keyspace,
-            service,
-            protocol,
-            place,
-            log_time,
-            revision,
-            keys,
-            partial,
-            from_encrypted: false,
-        };
+        let head = Head::of(cluster, keyspace, &snapshot);
         let ahead = Some(snapshot.clone());
         let contents = contents(&head);
         let ahead_bytes = HEAD_BYTES as u64;

@@ -2,8 +2,8 @@
 //! and restore.
 
 use super::schema::{
-    ALARMS, APPLIED_INDEX, AUTH, AUTH_ENABLED, AUTH_REVISION, COMPACTED, FROM_ENCRYPTED, LEASES,
-    META, ROLES, STORAGE_VERSION, StoredLease, TERM, USERS, VERSIONS, revision_key,
+    ALARMS, APPLIED_INDEX, AUTH, AUTH_ENABLED, AUTH_REVISION, CLOSED, COMPACTED, FROM_ENCRYPTED,
+    LEASES, META, ROLES, STORAGE_VERSION, StoredLease, TERM, USERS, VERSIONS, revision_key,
 };
 use super::users::{role_records, user_records};
 use super::write::{Element, PageWriter};
@@ -90,17 +90,28 @@ impl EtcdExport {
             pass: pass(data.by_revision()),
         }
     }
-}
 
-impl Encoder for EtcdExport {
-    fn mark_from_encrypted(&mut self) {
+    /// Records that the cluster does not admit anonymous clients. Must be called before
+    /// [`Encoder::mark_from_encrypted`].
+    pub fn mark_closed(&mut self) {
+        self.mark(CLOSED);
+    }
+
+    /// Appends a key to the `meta` bucket.
+    fn mark(&mut self, key: &'static str) {
         for pass in [&mut self.ahead, &mut self.pass] {
             let Some((META, meta)) = pass.buckets.pop_back() else {
                 unreachable!("`meta` is the last bucket");
             };
-            let mark = Ok((FROM_ENCRYPTED.into(), [1].into()));
+            let mark = Ok((key.into(), [1].into()));
             pass.buckets.push_back((META, Box::new(meta.chain([mark]))));
         }
+    }
+}
+
+impl Encoder for EtcdExport {
+    fn mark_from_encrypted(&mut self) {
+        self.mark(FROM_ENCRYPTED);
     }
 
     fn measure(&mut self) -> Option<u64> {

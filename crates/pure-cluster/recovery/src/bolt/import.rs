@@ -3,8 +3,8 @@
 use super::error::{BoltError, check};
 use super::read::{Database, ReadAt};
 use super::schema::{
-    ALARMS, APPLIED_INDEX, AUTH, AUTH_ENABLED, COMPACTED, FROM_ENCRYPTED, LEASES, MEMBERS, META,
-    ROLES, STORAGE_VERSION, StoredLease, StoredRole, StoredUser, USERS, VERSIONS,
+    ALARMS, APPLIED_INDEX, AUTH, AUTH_ENABLED, CLOSED, COMPACTED, FROM_ENCRYPTED, LEASES, MEMBERS,
+    META, ROLES, STORAGE_VERSION, StoredLease, StoredRole, StoredUser, USERS, VERSIONS,
     read_revision_key,
 };
 use super::users::from_records;
@@ -43,6 +43,8 @@ pub struct EtcdDatabase {
     pub is_reported_corrupt: bool,
     /// Whether the file was exported by a Trimaran member that uses encryption at rest.
     pub from_encrypted: bool,
+    /// Whether the file was exported by a Trimaran cluster that does not admit anonymous clients.
+    pub from_closed: bool,
     /// The number of members in the etcd cluster.
     pub members: usize,
     /// The schema version, such as `3.6.0`. Empty for etcd versions before 3.6.
@@ -100,6 +102,7 @@ impl EtcdDatabase {
             META if key == APPLIED_INDEX => {
                 self.applied = value.first_chunk().copied().map_or(0, u64::from_be_bytes);
             }
+            META if key == CLOSED => self.from_closed = true,
             META if key == FROM_ENCRYPTED => self.from_encrypted = true,
             META if key == STORAGE_VERSION => {
                 let start = value.get(..STORAGE_VERSION_BYTES_MAX).unwrap_or(&value);

@@ -29,6 +29,9 @@ pub(super) const APPLIED_INDEX: &str = "consistent_index";
 pub(super) const COMPACTED: [&str; 2] = ["finishedCompactRev", "scheduledCompactRev"];
 pub(super) const STORAGE_VERSION: &str = "storageVersion";
 pub(super) const TERM: &str = "term";
+/// A Trimaran-specific key that marks a file from a cluster that does not admit anonymous clients.
+/// It sorts after all of etcd's keys in the bucket.
+pub(super) const CLOSED: &str = "trimaranClosed";
 /// A Trimaran-specific key that marks a file exported by a member with encryption at rest. etcd
 /// ignores it. It sorts after all other keys in the bucket.
 pub(super) const FROM_ENCRYPTED: &str = "trimaranFromEncrypted";

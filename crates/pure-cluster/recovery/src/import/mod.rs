@@ -39,6 +39,7 @@ use journal::recover::recover;
 use journal::wal::Options;
 use metadata::bootstrap::{Bootstrap, MemberSpec};
 use metadata::keyspace::{Keyspace, Partition, ServiceKind, Shard};
+use metadata::protection::Protection;
 use metadata::state::Metadata;
 use metadata::state::change::Change;
 use metadata::users::Users;
@@ -89,7 +90,7 @@ pub struct Importer {
     directory: NewDirectory,
     options: ImportOptions,
     bootstrap: Bootstrap,
-    /// Whether the source cluster had users.
+    /// Whether the source cluster had users, or was closed and the backup has no metadata.
     had_users: bool,
     /// The new cluster's metadata, which lists the keyspaces other than `default`.
     metadata: Metadata,
@@ -152,8 +153,10 @@ pub struct Imported {
     pub cluster: ClusterId,
     /// The ID of this member.
     pub node: NodeId,
-    /// True if authentication was enabled in the source cluster but is disabled in the new one.
+    /// True if the source cluster was protected, but the new one has no users.
     pub lost_users: bool,
+    /// True if the new cluster is closed.
+    pub is_closed: bool,
 }
 
 impl Importer {
@@ -299,6 +302,12 @@ impl Importer {
         self.add_state(disk, keyspace, state)
     }
 
+    /// Records that the source cluster did not admit anonymous clients. The new cluster is then
+    /// closed, unless it has users or they were left out deliberately.
+    pub const fn mark_protected(&mut self) {
+        self.had_users = true;
+    }
+
     /// Imports the keys of an etcd cluster as the `default` keyspace, along with its users.
     pub fn add_etcd(
         &mut self,
@@ -376,12 +385,19 @@ impl Importer {
         if self.states.is_empty() {
             return Err(ImportError::Nothing(self.options.keyspace.unwrap_or_default()));
         }
+        let lost_users = self.had_users && !self.metadata.users().enabled();
+        if lost_users && self.options.users {
+            if self.metadata.members().is_empty() {
+                self.metadata = Metadata::default().rebootstrapped(self.bootstrap.clone(), false);
+            }
+            self.metadata.close();
+        }
         if self.metadata.access().is_restricted()
             || self.metadata.keyspaces().all().next().is_some()
         {
             self.write_metadata_checkpoint(disk)?;
         }
-        let lost_users = self.had_users && !self.metadata.users().enabled();
+        let is_closed = self.metadata.users().protection() > Protection::Open;
         let Self { directory, options, bootstrap, groups, hashes, .. } = self;
         let ImportOptions { master_keys, name, segment_bytes, .. } = options;
         let owner = directory.owner;
@@ -401,7 +417,7 @@ impl Importer {
             identity::mark_non_voting(disk, &owner)?;
         }
         identity::store(disk, &new_identity(owner, &name, &bootstrap))?;
-        Ok(Imported { cluster: owner.cluster, node: owner.node, lost_users })
+        Ok(Imported { cluster: owner.cluster, node: owner.node, lost_users, is_closed })
     }
 
     /// Writes the metadata group's first checkpoint, with the imported keyspaces and users.

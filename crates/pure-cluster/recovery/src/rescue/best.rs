@@ -5,15 +5,17 @@ use super::copy::GroupCopy;
 use super::history::History;
 use super::report::{Chosen, CopySummary, RescueError, RescuePlan};
 use super::survivor::Survivor;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::{GroupId, Index};
+use consensus::entry::EntryKind;
 use consensus::kind::ProtocolKind;
 use metadata::keyspace::Shard;
 use metadata::member::{Member, Role};
 use metadata::rebuild::RebuildKind;
-use metadata::state::Metadata;
+use metadata::state::change::Change;
+use metadata::state::{Metadata, ReplacedShards};
 use model::machine::rebuild::ShardPhase;
 use node::state::machine::GroupMachine;
 
@@ -60,7 +62,7 @@ pub fn state_of(
 ) -> Result<Option<GroupMachine>, RescueError> {
     let mut best = BestCopies::of(survivors)?;
     let chosen = report(&best, survivors)?.shards.into_iter().find(|it| it.keyspace == keyspace);
-    let current = chosen.filter(|it| it.held.is_some() && !it.is_outdated);
+    let current = chosen.filter(|it| it.held.is_some() && !it.is_outdated && !it.is_replaced);
     Ok(current.and_then(|it| best.groups.remove(&it.group)).map(|copy| copy.machine))
 }
 
@@ -70,13 +72,16 @@ fn report(best: &BestCopies, survivors: &[Survivor]) -> Result<RescuePlan, Rescu
     let is_named = |member: &Member, name: &str| {
         survivors.iter().any(|it| it.node == member.id && it.name == name)
     };
+    let mut lost_keyspaces = best.keyspaces_of_unknown_groups(survivors);
     let chosen = |keyspace: &str, shard, group| {
-        let has_state = best.groups.get(&group).is_some_and(GroupCopy::has_state);
-        // If there is no checkpoint and the start of the log is lost, nothing can be recovered.
-        let is_usable = |it: &&CopySummary| it.index > Index::ZERO || it.lost_entries == 0;
-        let held = best.summaries.get(&group).filter(|_| has_state).filter(is_usable).cloned();
+        let held = best.held(group).cloned();
+        let is_retired = |it: &GroupCopy| it.machine.rebuild_state().phase == ShardPhase::Retired;
+        let is_reverted = best.reverted.contains(&group);
+        let is_replaced = is_reverted
+            || lost_keyspaces.contains(keyspace)
+            || !best.unknown_groups.is_empty() && best.groups.get(&group).is_some_and(is_retired);
         let is_current = |it: &Member| match metadata.keyspaces().shard(group) {
-            Some(shard) => shard.since(it.id).is_some(),
+            Some(shard) => is_reverted || shard.since(it.id).is_some(),
             None => it.role != Role::Standby,
         };
         let is_outdated = held.as_ref().is_some_and(|held| {
@@ -90,6 +95,7 @@ fn report(best: &BestCopies, survivors: &[Survivor]) -> Result<RescuePlan, Rescu
             shard,
             group,
             is_outdated: is_outdated && held.is_some(),
+            is_replaced: is_replaced && held.is_some(),
             held,
         }
     };
@@ -98,11 +104,14 @@ fn report(best: &BestCopies, survivors: &[Survivor]) -> Result<RescuePlan, Rescu
         let numbered = keyspace.shards.iter().enumerate();
         shards.extend(numbered.map(|(number, shard)| chosen(&keyspace.name, number, shard.group)));
     }
+    lost_keyspaces.retain(|name| shards.iter().all(|it| it.keyspace != *name));
     Ok(RescuePlan {
         metadata: best.summaries.get(&GroupId::METADATA).ok_or(RescueError::NoMetadata)?.clone(),
-        has_authentication: metadata.users().enabled(),
+        lost_protection: best.has_lost_protection(),
         shards,
         unknown_groups: best.unknown_groups.clone(),
+        drops_newer_shards: best.drops_newer_shards,
+        lost_keyspaces: lost_keyspaces.into_iter().collect(),
         older_copies: Vec::new(),
     })
 }
@@ -115,6 +124,10 @@ pub(super) struct BestCopies {
     summaries: BTreeMap<GroupId, CopySummary>,
     /// See [`RescuePlan::unknown_groups`].
     unknown_groups: Vec<GroupId>,
+    /// The replaced shards that stand in for the current shards of their keyspace.
+    reverted: BTreeSet<GroupId>,
+    /// See [`RescuePlan::drops_newer_shards`].
+    drops_newer_shards: bool,
 }
 
 impl BestCopies {
@@ -126,6 +139,8 @@ impl BestCopies {
             groups: BTreeMap::new(),
             summaries: BTreeMap::new(),
             unknown_groups: Vec::new(),
+            reverted: BTreeSet::new(),
+            drops_newer_shards: false,
         };
         let mut groups: Vec<GroupId> =
             survivors.iter().flat_map(|it| it.copies.keys().copied()).collect();
@@ -135,14 +150,83 @@ impl BestCopies {
         for group in groups {
             let copies = best.copies_of(group, survivors);
             if let Some(history) = History::choose(&copies) {
-                best.replay(group, history, &copies)?;
+                let is_rebuilt =
+                    best.metadata().is_ok_and(|it| it.rebuilds().fills(it.keyspaces(), group));
+                best.replay(group, history, &copies, is_rebuilt)?;
             }
         }
+        let replaced = best.metadata().map(|it| Vec::from_iter(it.rebuilds().replaced().cloned()));
         best.end_rebuild();
+        for old in replaced.unwrap_or_default() {
+            best.maybe_revert(&old, survivors)?;
+        }
         match survivors.iter().find_map(Survivor::damage) {
             Some(damage) if best.metadata().is_err() => Err(RescueError::Damaged(damage.into())),
             _ => Ok(best),
         }
+    }
+
+    /// See [`RescuePlan::lost_protection`].
+    pub(super) fn has_lost_protection(&self) -> bool {
+        let mut fences =
+            self.groups.values().filter_map(|it| it.machine.service()).map(|it| it.fence());
+        self.metadata().is_ok_and(|it| {
+            !it.users().enabled() && fences.any(|fence| fence > it.users().revision())
+        })
+    }
+
+    /// Returns the summary of a group's copy, if that copy is usable.
+    fn held(&self, group: GroupId) -> Option<&CopySummary> {
+        let has_state = self.groups.get(&group).is_some_and(GroupCopy::has_state);
+        // If there is no checkpoint and the start of the log is lost, nothing can be recovered.
+        let is_usable = |it: &&CopySummary| it.index > Index::ZERO || it.lost_entries == 0;
+        self.summaries.get(&group).filter(|_| has_state).filter(is_usable)
+    }
+
+    /// Returns to the shards that a rebuild has replaced, if they are complete and the current ones
+    /// are not.
+    fn maybe_revert(
+        &mut self,
+        old: &ReplacedShards,
+        survivors: &[Survivor],
+    ) -> Result<(), RescueError> {
+        let Some(keyspace) = self.metadata()?.keyspaces().get(old.keyspace) else { return Ok(()) };
+        if keyspace.shards.iter().all(|it| self.held(it.group).is_some()) {
+            return Ok(());
+        }
+        let service = keyspace.service;
+        let has_newer_shards = keyspace.shards.iter().any(|it| self.held(it.group).is_some());
+        for group in old.groups() {
+            let unassigned = Shard { group, ..Shard::default() };
+            let mut copies =
+                Vec::from_iter(survivors.iter().filter_map(|it| it.copy_of(&unassigned)));
+            copies.iter_mut().for_each(|it| it.adopt(group, service, old.protocol));
+            if let Some(history) = History::choose(&copies) {
+                self.replay(group, history, &copies, old.were_filled)?;
+            }
+        }
+        if old.groups().all(|group| self.held(group).is_some()) {
+            self.reverted.extend(old.groups());
+            self.drops_newer_shards |= has_newer_shards;
+            self.change_metadata(|it| it.revert_rebuild(old));
+        }
+        Ok(())
+    }
+
+    /// Returns the keyspaces that the readable entries beyond the recovered metadata create or
+    /// rebuild.
+    fn keyspaces_of_unknown_groups(&self, survivors: &[Survivor]) -> BTreeSet<String> {
+        let recovered = self.held(GroupId::METADATA).map_or(Index::ZERO, |it| it.index);
+        let copies = survivors.iter().filter_map(|it| it.copies.get(&GroupId::METADATA));
+        copies
+            .filter(|_| !self.unknown_groups.is_empty())
+            .flat_map(|it| it.logs.iter().flat_map(|log| log.entries()))
+            .filter(|it| it.index > recovered && it.kind == EntryKind::Command)
+            .filter_map(|it| match Change::decode_authorized(&it.body).ok()?.1 {
+                Change::CreateKeyspace(new) | Change::BeginRebuild(new, ..) => Some(new.name),
+                _ => None,
+            })
+            .collect()
     }
 
     /// Chooses between the old and the new shards of a rebuild that has not switched, according to
@@ -187,9 +271,13 @@ impl BestCopies {
         if has_switched && !keeps_new_shards {
             self.unknown_groups.extend(new_shards);
         }
+        self.change_metadata(|it| it.end_rebuild(keeps_new_shards));
+    }
+
+    fn change_metadata(&mut self, change: impl FnOnce(&mut Metadata)) {
         let machine = self.groups.get_mut(&GroupId::METADATA).map(|it| &mut it.machine);
         if let Some(GroupMachine::Metadata(metadata)) = machine {
-            metadata.end_rebuild(keeps_new_shards);
+            change(metadata);
         }
     }
 
@@ -212,11 +300,13 @@ impl BestCopies {
         copies
     }
 
+    /// Applies a history and keeps the result. `is_rebuilt` is true if a rebuild created the shard.
     fn replay(
         &mut self,
         group: GroupId,
         history: History<'_>,
         copies: &[GroupCopy],
+        is_rebuilt: bool,
     ) -> Result<(), RescueError> {
         let mut copy = history.base.with_values_of(copies);
         let (committed, uncommitted) = history.split_at_commit();
@@ -245,20 +335,15 @@ impl BestCopies {
             unconfirmed_entries: uncommitted.len() as u64,
             lost_entries: last_written.max(last_committed).0 - index.0,
         };
-        if self.is_partly_filled(group, &copy) {
+        // A copy without all of its initial data is missing arbitrary keys, and not just the latest
+        // writes.
+        let state = copy.machine.rebuild_state();
+        if is_rebuilt && (state.rebuild == Index::ZERO || state.phase == ShardPhase::Filling) {
             return Ok(());
         }
         self.summaries.insert(group, summary);
         self.groups.insert(group, copy);
         Ok(())
-    }
-
-    /// Returns true if a rebuild created this shard, and the copy has not received all of its initial
-    /// data. Such a copy is missing arbitrary keys, and not just the latest writes.
-    fn is_partly_filled(&self, group: GroupId, copy: &GroupCopy) -> bool {
-        let is_rebuilt = self.metadata().is_ok_and(|it| it.rebuilds().fills(it.keyspaces(), group));
-        let state = copy.machine.rebuild_state();
-        is_rebuilt && (state.rebuild == Index::ZERO || state.phase == ShardPhase::Filling)
     }
 
     pub(super) fn metadata(&self) -> Result<&Metadata, RescueError> {

@@ -37,7 +37,10 @@ pub fn make(
     let owner = Owner { cluster, node, incarnation };
     let me = Member::new(node, options.member.name.clone(), options.member.peer_urls.clone());
     let protocol = best.protocol;
-    let metadata = best.metadata()?.clone().rescued(me.clone());
+    let mut metadata = best.metadata()?.clone().rescued(me.clone());
+    if best.has_lost_protection() {
+        metadata.close();
+    }
     let directory = NewDirectory::begin(disk, owner, options.master_keys.as_ref())?;
     let members = Members::new(Voters::majority([node]));
     let mut copies = best.groups;

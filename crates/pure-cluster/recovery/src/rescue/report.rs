@@ -33,16 +33,33 @@ pub struct RescueOptions {
 pub struct RescuePlan {
     /// The state of the metadata group, which holds the keyspaces and users.
     pub metadata: CopySummary,
-    /// Whether authentication is enabled in the recovered metadata.
-    pub has_authentication: bool,
+    /// True if a shard has seen access control that the recovered metadata lacks, and authentication
+    /// is disabled there. The new cluster is then closed.
+    pub lost_protection: bool,
     /// The state of each shard, beginning with `default`.
     pub shards: Vec<Chosen>,
     /// The groups that were created or put into service after the recovered metadata was written.
     /// They do not belong to any known keyspace, so their data is lost.
     pub unknown_groups: Vec<GroupId>,
+    /// True if a keyspace returns to its earlier shards, although some of its current ones are usable.
+    pub drops_newer_shards: bool,
+    /// The names of the keyspaces that those groups belonged to, as far as the log entries that
+    /// created them are still readable.
+    pub lost_keyspaces: Vec<String>,
     /// Pairs of a keyspace that has lost shards, and a node whose directory still has data from before
     /// that keyspace was rebuilt. Such data can only be recovered with the older metadata.
     pub older_copies: Vec<(String, String)>,
+}
+
+impl RescuePlan {
+    /// Returns true if a shard would be left out of the new cluster, or would start empty or from the
+    /// remains of a former replica.
+    #[must_use]
+    pub fn has_missing_shards(&self) -> bool {
+        self.drops_newer_shards
+            || !self.unknown_groups.is_empty()
+            || self.shards.iter().any(|it| it.held.is_none() || it.is_outdated)
+    }
 }
 
 /// The copy of a shard that the new cluster starts from.
@@ -59,6 +76,8 @@ pub struct Chosen {
     pub held: Option<CopySummary>,
     /// True if the node was no longer a replica of the shard, so its copy may be arbitrarily stale.
     pub is_outdated: bool,
+    /// True if a rebuild has replaced the shard, and the newer shards cannot be recovered.
+    pub is_replaced: bool,
 }
 
 /// A summary of a surviving copy.

@@ -375,6 +375,10 @@ impl Search {
         if let Some(caller) = self.callers.get_mut(url) {
             *caller = Caller::Responded;
         }
+        // An initial member is already running, and must not go on to receive the data.
+        if response.requires_key {
+            return fail(cx, &response.rejection);
+        }
         if !response.peer_url.is_empty() && cx.config.peer_urls.iter().all(|url| is_wildcard(url)) {
             cx.config.peer_urls = [response.peer_url.clone()].into();
             cx.config.initial_members.retain(|it| it.name != cx.config.name);
@@ -720,6 +724,7 @@ impl Search {
         let policy = &cx.config.policy;
         let is_alone = match policy.permission {
             BootstrapMode::Listed | BootstrapMode::OnSignal => cx.config.initial_members.len() <= 1,
+            BootstrapMode::Uninitialized => true,
             other => matches!(other, BootstrapMode::Alone | BootstrapMode::Expected(1)),
         };
         // With several initial members, each listens while its lane runs without a vote. A single
@@ -731,6 +736,13 @@ impl Search {
         }
         match policy.permission {
             BootstrapMode::Listed => cx.boot(BootPlan::AsConfigured),
+            BootstrapMode::Uninitialized => cx.end(End::NoCluster(format!(
+                "{} has no data, and no member of an existing cluster has contacted this one\n  \
+                 try: if this member has lost its data, add --join HOST:PORT with the client \
+                 address of another member\n  \
+                 or, to create a new cluster: run the same command once with --init",
+                cx.config.data_dir
+            ))),
             BootstrapMode::OnSignal if lookup.is_signalled => {
                 cx.log(
                     LogLevel::Info,

@@ -364,8 +364,11 @@ fn check(prng: &mut Prng, rows: u64) {
     for secret in [None, Some("unknown"), Some(""), Some("narrow"), Some("root")] {
         let token = secret.map(Secret::of);
         let queries: Vec<_> = reads.iter().cloned().map(|read| Query { token, read }).collect();
-        let commands: Vec<_> =
-            actions.iter().cloned().map(|action| Command { token, action }).collect();
+        let commands: Vec<_> = actions
+            .iter()
+            .cloned()
+            .map(|action| Command { token, action, writable: None })
+            .collect();
         subject.check_queries(&queries);
         subject.check_commands(&first, &commands);
     }

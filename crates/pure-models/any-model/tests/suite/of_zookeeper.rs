@@ -139,6 +139,7 @@ fn check(prng: &mut Prng, rows: u64) {
     let (subject, session) = state(prng, rows, &deep);
     let ids: Vec<i64> = (1..=500).collect();
     let mut queries = vec![Query::Renew { id: session.id }, Query::Statistics];
+    let lift = || vec![vec![Op::Delete { path: "/zookeeper/quota/wide".into(), version: -1 }]];
     let mut commands = vec![
         connect(),
         Command::Close { session },
@@ -146,14 +147,12 @@ fn check(prng: &mut Prng, rows: u64) {
         Command::Renew { new_leader: true, ids },
         Command::Clean,
         Command::Configure { text: "server.1".into(), after: 0 },
-        Command::WriteQuotas {
+        Command::WriteQuotas { session, credentials: [].into(), time_ms: 0, transactions: lift() },
+        Command::WriteQuotasV4 {
             session,
             credentials: [].into(),
             time_ms: 0,
-            transactions: vec![vec![Op::Delete {
-                path: "/zookeeper/quota/wide".into(),
-                version: -1,
-            }]],
+            transactions: lift(),
         },
     ];
     let superuser = Identity { scheme: Scheme::Super, id: "".into() };

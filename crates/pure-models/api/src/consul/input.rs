@@ -203,7 +203,7 @@ impl Request<'_> {
     }
 
     pub(super) fn command(&self, action: Action) -> Command {
-        Command { token: self.context.secret.as_deref().map(Secret::of), action }
+        Command { token: self.context.secret.as_deref().map(Secret::of), action, writable: None }
     }
 
     /// Returns the requested consistency level. In Consul, the default mode can briefly return

@@ -223,6 +223,9 @@ statuses! {
     INVALID_TOKEN = Unauthenticated, "invalid auth token";
     /// A permission was revoked after the request was authorized. The caller should retry.
     AUTH_OLD_REVISION = InvalidArgument as RightsChanged, "revision of auth store is old";
+    /// The credentials of a watch stream are no longer valid. etcd clients only reopen a stream, and
+    /// log in again, after a transient error.
+    LOG_IN_AGAIN = Unavailable as RightsChanged, "the credentials of this watch are no longer valid; log in and watch again";
     /// The user does not exist, or the password is wrong.
     AUTH_FAILED = InvalidArgument as LoginFailed, "authentication failed, invalid user ID or password";
     /// The password hash supplied by the client is invalid. Not in etcd.

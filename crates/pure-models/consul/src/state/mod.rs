@@ -21,7 +21,7 @@ pub(crate) mod validate;
 
 use crate::acl::Resource;
 use crate::key::{self, Topic};
-use crate::request::{Action, Command};
+use crate::request::{Action, Command, RowRange, Target, Verb};
 use crate::response::{Failure, Rejection, Response};
 use crate::row::{Event, Row, Value};
 use acl::{Permit, allow};
@@ -97,7 +97,10 @@ impl Data {
         self.table.begin(log_time, meter);
         let digest = self.table.digest();
         let mut changed_nodes = ChangedNodes::default();
-        let result = run(&mut self.table, &mut changed_nodes, command);
+        let result = match &command.writable {
+            Some(writable) => run_confined(&mut self.table, &mut changed_nodes, command, writable),
+            None => run(&mut self.table, &mut changed_nodes, command),
+        };
         match result {
             Ok(_) => changed_nodes.touch_services(&mut self.table),
             Err(_) => self.table.roll_back(),
@@ -119,10 +122,33 @@ impl Data {
     }
 }
 
+/// Runs a command, unless it changes a pair outside `writable`, or locks a pair with a session that
+/// belongs to such pairs. The session's owner could no longer end it in that case.
+fn run_confined(
+    table: &mut Table,
+    changed_nodes: &mut ChangedNodes,
+    command: &Command,
+    writable: &[RowRange],
+) -> Result<Vec<Arc<Row>>, Vec<Failure>> {
+    let is_writable = |key: &[u8]| writable.iter().any(|it| it.contains(key));
+    let ops = if let Action::Txn { ops, .. } = &command.action { &ops[..] } else { &[] };
+    for op in ops.iter().filter(|it| it.verb == Verb::Lock) {
+        // One pair is enough to tell whose session it is, and keeps the cost of a lock constant.
+        if let Target::Pair { session: Some(id), .. } = op.target
+            && table.follow(key::held_by(id)).next().is_some_and(|it| !is_writable(&it.key))
+        {
+            return Err(Rejection::Denied.into());
+        }
+    }
+    let rows = run(table, changed_nodes, command)?;
+    let mut pairs = table.changed().iter().filter(|it| it.starts_with(key::PAIRS.as_bytes()));
+    if pairs.all(|key| is_writable(key)) { Ok(rows) } else { Err(Rejection::Denied.into()) }
+}
+
 fn run(
     table: &mut Table,
     changed_nodes: &mut ChangedNodes,
-    Command { token, action }: &Command,
+    Command { token, action, .. }: &Command,
 ) -> Result<Vec<Arc<Row>>, Vec<Failure>> {
     let permit = acl::permit(table, token.filter(|_| !matches!(action, Action::Bootstrap { .. })))?;
     table.meter_mut().charge(permit.work());

@@ -177,7 +177,12 @@ impl Transfer for Data {
     fn lock_lifetime_ms(&self) -> u64 {
         let all = self.table.scan(key::SESSIONS).filter_map(|row| row.session());
         all.map(|it| {
-            it.ttl_ms.saturating_mul(2).saturating_add(it.lock_delay_ns.div_ceil(1_000_000))
+            // Without a TTL, nothing bounds how long the holder takes to notice.
+            let life_ms = match it.ttl_ms {
+                0 => base::limits::UNKNOWN_LOCK_LIFETIME_MS,
+                ttl_ms => ttl_ms.saturating_mul(2),
+            };
+            life_ms.saturating_add(it.lock_delay_ns.div_ceil(1_000_000))
         })
         .max()
         .unwrap_or(0)

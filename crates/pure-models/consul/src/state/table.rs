@@ -486,6 +486,11 @@ impl Table {
         self.may_be_undone && self.meter.check().is_err()
     }
 
+    /// Returns the keys that the current command has changed so far.
+    pub(super) fn changed(&self) -> &[Bytes] {
+        &self.changed
+    }
+
     /// Ends a command, and returns the changed keys that blocking queries may be waiting on. The
     /// revision only advances if there are any.
     pub(super) fn commit(&mut self) -> Vec<Bytes> {

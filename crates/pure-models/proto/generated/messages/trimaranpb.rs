@@ -475,6 +475,14 @@ pub struct Exposure {
     /// The settings that it has warned of at its start.
     #[prost(message, repeated, tag = "15")]
     pub warnings: ::prost::alloc::vec::Vec<SettingWarning>,
+    /// Its --root-password-file does not contain the current password, and could not be applied.
+    #[prost(bool, tag = "16")]
+    pub has_other_root_password: bool,
+    /// What the client port and the peer port have loaded. Absent if the port does not verify certificates.
+    #[prost(message, optional, tag = "17")]
+    pub client_revocations: ::core::option::Option<Revocations>,
+    #[prost(message, optional, tag = "18")]
+    pub peer_revocations: ::core::option::Option<Revocations>,
 }
 /// Nested message and enum types in `Exposure`.
 pub mod exposure {
@@ -509,6 +517,15 @@ pub mod exposure {
             }
         }
     }
+}
+/// The certificates that a port rejects as revoked.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Revocations {
+    #[prost(uint64, tag = "1")]
+    pub count: u64,
+    /// A hash of their issuers and serial numbers.
+    #[prost(uint64, tag = "2")]
+    pub digest: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SettingWarning {

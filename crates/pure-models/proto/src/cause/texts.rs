@@ -16,6 +16,7 @@ const fn texts(by_code: Cause) -> &'static [(&'static str, Cause)] {
             ("etcdserver: unhealthy cluster", Cause::Rejected),
             ("etcdserver: member cannot confirm permissions", Cause::Declined),
             ("etcdserver: too many connections*", Cause::Declined),
+            ("etcdserver: the credentials of this watch*", Cause::RightsChanged),
             ("trimaran: not done:*", Cause::Declined),
             ("trimaran: consistency not met*", Cause::ConsistencyNotMet),
             ("trimaran: a value cannot be read*", Cause::ValueUnreadable),

@@ -150,14 +150,16 @@ impl Data {
         let changes = self.history.count();
         let result = match command {
             Command::Write { session, credentials, time_ms, transactions }
-            | Command::WriteQuotas { session, credentials, time_ms, transactions } => {
-                let authorizes_quotas = matches!(command, Command::WriteQuotas { .. });
+            | Command::WriteQuotas { session, credentials, time_ms, transactions }
+            | Command::WriteQuotasV4 { session, credentials, time_ms, transactions } => {
+                let authorizes_quotas = !matches!(command, Command::Write { .. });
                 let context = write::Context {
                     session: *session,
                     credentials,
                     time_ms: *time_ms,
                     log_time,
                     authorizes_quotas,
+                    lifts_early_quotas: matches!(command, Command::WriteQuotasV4 { .. }),
                 };
                 let reply = |ops: &Vec<_>| {
                     // Give each transaction the full allowance, so that its outcome does not depend

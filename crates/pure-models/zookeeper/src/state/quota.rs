@@ -66,6 +66,21 @@ impl Data {
         Ok(())
     }
 
+    /// Returns true if an operation changes a quota znode that is older than its subtree, and the
+    /// caller administers the ancestor that authorized that znode.
+    ///
+    /// Whoever created the znode needed no more than the caller has, and did not need the consent
+    /// of the subtree's administrator. Its ACL therefore must not keep that administrator out.
+    pub(super) fn is_early_quota(&self, op: &Op, caller: &[Identity]) -> bool {
+        let (Some(path), Some(top)) = (op.path(), op.quota_subtree()) else { return false };
+        let (Some(quota), Some(subtree)) = (self.znodes.get(path), self.znodes.get(&top)) else {
+            return false;
+        };
+        let is_older = |it: &&Znode| it.stat.czxid <= quota.stat.czxid;
+        let authority = top.ancestors().filter_map(|it| self.znodes.get(&it)).find(is_older);
+        !is_older(&subtree) && permitted(authority, caller, ADMIN).is_ok()
+    }
+
     /// Returns an error if adding `count` znodes and `bytes` bytes at `path` would exceed the hard
     /// limit of an enclosing subtree.
     pub(super) fn check_quota(&self, path: &Path, count: u64, bytes: usize) -> Result<(), Code> {

@@ -28,6 +28,8 @@ pub(super) struct Context<'a> {
     pub(super) log_time: u64,
     /// Whether [`Data::authorize_quota_change`] applies.
     pub(super) authorizes_quotas: bool,
+    /// Whether [`Data::is_early_quota`] overrides the ACLs of the quota znodes.
+    pub(super) lifts_early_quotas: bool,
 }
 
 impl Data {
@@ -57,7 +59,10 @@ impl Data {
                 meter.charge(work_of(op, guard, context.credentials, has_quotas));
                 reject_if(is_over, Code::MarshallingError).and(authorized)
             };
-            match self.run(context, op, charge) {
+            let superuser = [Identity { scheme: crate::Scheme::Super, id: Default::default() }];
+            let lifts = context.lifts_early_quotas && self.is_early_quota(op, context.credentials);
+            let credentials = if lifts { &superuser } else { context.credentials };
+            match self.run(&Context { credentials, ..*context }, op, charge) {
                 Ok(outcome) => outcomes.push(outcome),
                 Err(code) => {
                     mutant!(FailedMultiNotUndone, self.znodes.roll_back(), self.znodes.commit());
@@ -346,6 +351,7 @@ mod tests {
             time_ms: 0,
             log_time: 0,
             authorizes_quotas: false,
+            lifts_early_quotas: false,
         };
         let failures = [
             Op::SetData { path: root.clone(), data: None, version: i32::MAX },
@@ -376,6 +382,7 @@ mod tests {
             time_ms: 0,
             log_time: 0,
             authorizes_quotas: false,
+            lifts_early_quotas: false,
         };
         let acls = vec![Acl::world(permission::ALL); 128].into();
         let grow = Op::SetAcl { path: root, acls, version: -1 };

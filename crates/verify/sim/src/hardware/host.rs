@@ -270,6 +270,15 @@ impl Host {
         state: etcd::Machine,
         incarnation: u64,
     ) -> Result<(), ImportError> {
+        self.import(incarnation, |importer, disk| importer.add_etcd(disk, state, Users::default()))
+    }
+
+    /// Writes a data directory that contains the states that `fill` adds.
+    pub(crate) fn import(
+        &mut self,
+        incarnation: u64,
+        fill: impl FnOnce(&mut Importer, &mut SimDisk) -> Result<(), ImportError>,
+    ) -> Result<(), ImportError> {
         let BootOptions { name, token, members, protocol, segment_bytes, .. } =
             self.options.clone();
         let options = ImportOptions {
@@ -285,7 +294,7 @@ impl Host {
             master_keys: None,
         };
         let mut importer = Importer::begin(&mut self.disk, &options)?;
-        importer.add_etcd(&mut self.disk, state, Users::default())?;
+        fill(&mut importer, &mut self.disk)?;
         importer.finish(&mut self.disk).map(drop)
     }
 

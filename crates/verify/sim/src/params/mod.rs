@@ -21,7 +21,7 @@ use core::time::Duration;
 pub use impatient::ImpatientParams;
 pub use network::{Network, ProgressDeadlines, TcpParams};
 use node::lane::boot::ReplacementPolicy;
-pub use recovery::RecoveryParams;
+pub use recovery::{Disaster, RecoveryParams};
 pub use space::{SpaceParams, SpaceScript};
 pub use startup::{Dialect, StartupParams};
 
@@ -603,6 +603,9 @@ impl Params {
     pub(crate) fn initial_members(&self) -> usize {
         if let Some(clients) = self.clients {
             return clients.members;
+        }
+        if let Some(members) = self.recovery.and_then(|it| it.initial_members) {
+            return members;
         }
         self.nodes.min(self.impatient.map_or(base::limits::VOTERS_MAX, |it| it.initial_members))
     }

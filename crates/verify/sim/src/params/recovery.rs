@@ -2,12 +2,29 @@
 
 use core::fmt;
 
-/// The parameters of a run that damages the logs of a majority of a group's replicas.
+/// The disaster that a run recovers from.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Disaster {
+    /// The logs of a majority of the members are damaged.
+    #[default]
+    DamagedMajority,
+    /// Only a shard loses its quorum.
+    DamagedShard,
+    /// One metadata record of a single node is damaged.
+    DamagedMetadata,
+    /// The only survivor has missed a resharding.
+    MissedResharding,
+    /// Only a backup is left.
+    LostCluster,
+}
+
+/// The parameters of a run that recovers from a disaster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RecoveryParams {
-    /// Whether only a shard loses its quorum, so that `recover shards` applies instead of
-    /// `recover quorum`.
-    pub is_shard_only: bool,
+    /// What happens to the cluster.
+    pub disaster: Disaster,
+    /// The number of initial members, if some machines join later.
+    pub initial_members: Option<usize>,
     /// The number of shards in the sharded keyspace.
     pub shards: usize,
     /// The number of replicas of each shard.
@@ -20,12 +37,19 @@ pub struct RecoveryParams {
 
 impl fmt::Display for RecoveryParams {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { is_shard_only, shards, replicas, writes, restarts } = self;
-        let command = if *is_shard_only { "recover shards" } else { "recover quorum" };
+        let Self { disaster, shards, replicas, writes, restarts, .. } = self;
+        let restarts = format!("{restarts} restarts after the damage");
+        let (event, command) = match disaster {
+            Disaster::DamagedMajority => (restarts.as_str(), "recover quorum"),
+            Disaster::DamagedShard => (restarts.as_str(), "recover shards"),
+            Disaster::DamagedMetadata => ("one damaged metadata record", "recover quorum"),
+            Disaster::MissedResharding => ("a missed resharding", "recover quorum"),
+            Disaster::LostCluster => ("a backup", "recover cluster"),
+        };
         write!(
             f,
             "  script    {shards} shards with {replicas} replicas, {writes} writes per phase, \
-             {restarts} restarts after the damage, then `{command}`"
+             {event}, then `{command}`"
         )
     }
 }

@@ -2,8 +2,8 @@
 
 use super::impatient::{self, ImpatientParams};
 use super::{
-    ClientsParams, Dialect, Encryption, Params, RecoveryParams, SpaceParams, StartupParams,
-    TcpParams, Theme, ms, one_of, some,
+    ClientsParams, Dialect, Disaster, Encryption, Params, RecoveryParams, SpaceParams,
+    StartupParams, TcpParams, Theme, ms, one_of, some,
 };
 use base::prng::Prng;
 use core::time::Duration;
@@ -429,20 +429,38 @@ impl Params {
         if prng.chance(1, 3) {
             self.encryption = Encryption::FromTheStart;
         }
-        self.large_value_bytes = one_of(prng, &[self.large_value_bytes, 200]);
-        let is_shard_only = prng.chance(1, 3);
-        let replicas = if is_shard_only {
+        let large_value_bytes = one_of(prng, &[self.large_value_bytes, 200]);
+        let disaster = {
+            use Disaster::{
+                DamagedMajority, DamagedMetadata, DamagedShard, LostCluster, MissedResharding,
+            };
+            let damage = one_of(prng, &[DamagedShard, DamagedMajority, DamagedMajority]);
+            let other = one_of(prng, &[DamagedMetadata, MissedResharding, LostCluster]);
+            one_of(prng, &[damage, damage, other])
+        };
+        // The script that takes backups does not load large values.
+        self.large_value_bytes = if disaster == Disaster::LostCluster {
+            base::limits::LARGE_VALUE_BYTES
+        } else {
+            large_value_bytes
+        };
+        let replicas = if disaster == Disaster::DamagedShard {
             // The metadata group must keep its quorum when a majority of the shard's replicas is
             // damaged.
             let replicas = one_of(prng, &[1, 3, 3]);
             self.nodes = replicas + 2;
             replicas
         } else {
-            self.nodes = one_of(prng, &[1, 2, 3, 3, 3, 5]);
+            self.nodes = match disaster {
+                Disaster::DamagedMajority => one_of(prng, &[1, 2, 3, 3, 3, 5]),
+                Disaster::DamagedMetadata => 1,
+                _ => 3,
+            };
             self.nodes.min(3)
         };
         self.recovery = Some(RecoveryParams {
-            is_shard_only,
+            disaster,
+            initial_members: None,
             shards: one_of(prng, &[1, 2, 4]),
             replicas,
             writes: one_of(prng, &[10, 40, 120]),

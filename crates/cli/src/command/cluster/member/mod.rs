@@ -28,10 +28,12 @@ pub(crate) async fn run(command: &MemberCommand, context: &ClientContext) -> Res
             remove_one(&args.member, context).await
         }
         MemberCommand::Remove(args) => keep::remove_others(&args.keep, context).await,
-        MemberCommand::Maintenance { member, drain: false } => {
-            mode::begin_maintenance(member, context).await
+        MemberCommand::Maintenance { member, drain: false, force } => {
+            mode::begin_maintenance(member, *force, context).await
         }
-        MemberCommand::Maintenance { member, drain: true } => mode::drain(member, context).await,
+        MemberCommand::Maintenance { member, drain: true, force } => {
+            mode::drain(member, *force, context).await
+        }
         MemberCommand::Activate { member } => mode::activate(member, context).await,
     }
 }

@@ -7,6 +7,7 @@ use super::find;
 use crate::command::cluster::removal::BlockerNote;
 use crate::command::cluster::settle::{POLL_INTERVAL, Progress, settle, shards_left};
 use crate::command::cluster::shards::{cluster_status, require_space};
+use crate::command::cluster::status::collect_facts;
 use crate::command::context::{CURRENT_KEYSPACES, ClientContext};
 use crate::failure::Failure;
 use crate::output::{note, write};
@@ -14,11 +15,21 @@ use client::Cause;
 use client::own::{DrainRequest, OfflineRequest};
 use client::wire::Member;
 use diagnosis::cluster_status::ClusterStatus;
+use diagnosis::health::ClusterHealth;
 use diagnosis::plan::capacity::shortfall_of_drain;
+use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-pub(super) async fn begin_maintenance(name: &str, context: &ClientContext) -> Result<(), Failure> {
-    let id = find(name, &context.members().await?)?;
+/// How long to wait for members to catch up or elect a leader before stopping one counts as unsafe.
+const SAFETY_WAIT: Duration = Duration::from_secs(5);
+
+pub(super) async fn begin_maintenance(
+    name: &str,
+    force: bool,
+    context: &ClientContext,
+) -> Result<(), Failure> {
+    let members = context.members().await?;
+    let id = find(name, &members)?;
     // Do not clear the drained flag here, since that would move shards back or cancel a removal.
     if context.client.send(CURRENT_KEYSPACES).await?.drained.contains(&id) {
         return Err(Failure::error(format!(
@@ -27,11 +38,58 @@ pub(super) async fn begin_maintenance(name: &str, context: &ClientContext) -> Re
              activate {name}"
         )));
     }
+    let check = async || match force {
+        true => Ok(()),
+        false => {
+            require_safe_stop(id, &format!("nothing was changed: stopping {name}"), context).await
+        }
+    };
+    check().await?;
     context.client.send(OfflineRequest { member: id, on: true }).await?;
+    // Two concurrent commands can both pass the first check, but at least one fails the second.
+    if let Err(why) = check().await {
+        if members.iter().any(|it| it.id == id && !it.is_offline) {
+            context.client.send(OfflineRequest { member: id, on: false }).await?;
+        }
+        return Err(why);
+    }
     write(format!(
         "{name} is in maintenance mode and will keep its vote and shards while it is down\n  \
          when you are done, run: trimaran member activate {name}\n"
     ))
+}
+
+/// Fails unless it is safe to stop a member. `subject` is the beginning of the error message.
+async fn require_safe_stop(id: u64, subject: &str, context: &ClientContext) -> Result<(), Failure> {
+    let deadline = Instant::now() + SAFETY_WAIT;
+    loop {
+        let health = collect_facts(context).await?;
+        if health.can_stop(id) {
+            return Ok(());
+        }
+        if Instant::now() >= deadline {
+            return Err(Failure::error(format!(
+                "{subject} may make data unavailable, because {}\n  \
+                 try: bring the other members back or add one (see `trimaran status`), or accept \
+                 the outage with --force",
+                obstacles(&health, id)
+            )));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Describes why the other members cannot do without the member `id`.
+fn obstacles(health: &ClusterHealth, id: u64) -> String {
+    let others = health.nodes.iter().filter(|it| it.member.id != id);
+    let absent = Vec::from_iter(others.filter_map(|it| {
+        it.trouble()
+            .or_else(|| it.member.is_offline.then(|| format!("{} is in maintenance", it.name())))
+    }));
+    if absent.is_empty() {
+        return "too few up-to-date replicas would remain".into();
+    }
+    absent.join(", and ")
 }
 
 pub(super) async fn activate(name: &str, context: &ClientContext) -> Result<(), Failure> {
@@ -55,7 +113,7 @@ async fn end_maintenance(
     Ok(())
 }
 
-pub(super) async fn drain(name: &str, context: &ClientContext) -> Result<(), Failure> {
+pub(super) async fn drain(name: &str, force: bool, context: &ClientContext) -> Result<(), Failure> {
     let status = cluster_status(context).await?;
     let id = find(name, &status.members)?;
     require_space(&status, shortfall_of_drain(&status, &[id]))?;
@@ -76,6 +134,9 @@ pub(super) async fn drain(name: &str, context: &ClientContext) -> Result<(), Fai
             "{name} keeps its vote and its replica of `default` until a standby is available to \
              take over."
         );
+    }
+    if !force {
+        require_safe_stop(id, &format!("{name} is drained, but stopping it"), context).await?;
     }
     write(format!("{name} is drained\n  when you are done, run: trimaran member activate {name}\n"))
 }

@@ -5,6 +5,7 @@ use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Finding, Found, Severity};
 use crate::encryption::{Stage, left};
 use crate::health::exposure::{AwaitedBootstrap, OpeningKind, Power};
+use crate::health::revocations;
 use proto::trimaranpb::EncryptionState;
 
 /// Certificates that expire in fewer than this many days are reported.
@@ -41,6 +42,34 @@ pub(super) fn encryption(cluster: &ClusterFacts) -> Found {
         })
     };
     Some(status.encryption.iter().filter_map(finding).collect())
+}
+
+/// Reports members that have not loaded the same revocation lists as the others.
+pub(super) fn revocations(cluster: &ClusterFacts) -> Found {
+    let finding = |problem| {
+        let impact = "a revoked certificate may still give access through this member";
+        Severity::Critical.finding(problem, impact, revocations::HINT)
+    };
+    let status = cluster.health.cluster_status.as_ref()?;
+    Some(revocations::mismatches(status).into_iter().map(finding).collect())
+}
+
+/// Reports members whose `--root-password-file` has not taken effect.
+pub(super) fn root_password(cluster: &ClusterFacts) -> Found {
+    let status = cluster.health.cluster_status.as_ref()?;
+    let finding = |id: &u64| {
+        Severity::Critical.finding(
+            format!(
+                "the --root-password-file of {} does not contain the root password",
+                status.name(*id)
+            ),
+            "if the file was changed, the old password is still valid",
+            "run `trimaran auth user passwd root` with the password from the file; or, if the file \
+             is outdated, correct it and restart the member",
+        )
+    };
+    let mismatched = status.exposures.iter().filter(|(_, it)| it.has_other_root_password);
+    Some(mismatched.map(|(id, _)| finding(id)).collect())
 }
 
 /// Reports listeners that are exposed without authentication or TLS. Unauthenticated administration

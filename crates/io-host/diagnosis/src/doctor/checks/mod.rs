@@ -56,6 +56,8 @@ const CLUSTER: &[Check<ClusterFacts>] = &[
     ("versions", skew::versions),
     ("upgrade", skew::upgrade),
     ("certificates", access::certificates),
+    ("revocations", access::revocations),
+    ("password", access::root_password),
     ("encryption", access::encryption),
     ("access", access::open),
     ("acls", access::gaps),

@@ -153,6 +153,12 @@ impl Logins {
         hash.map(Bytes::from).map_err(|why| broken(&why))
     }
 
+    /// Returns true if `hash` belongs to `password`. Only for trusted callers, since it is not rate
+    /// limited.
+    pub(crate) async fn is_password(&self, password: String, hash: Bytes) -> bool {
+        password.len() <= PASSWORD_BYTES_MAX && self.verify(password, Some(hash)).await == Ok(true)
+    }
+
     /// Verifies a password. `hash` is `None` if the user does not exist.
     pub(crate) async fn check(
         &self,

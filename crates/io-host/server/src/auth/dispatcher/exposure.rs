@@ -2,6 +2,7 @@
 //! caller without credentials can do.
 
 use crate::auth::gate::{Gate, level_of};
+use crate::transport::certificates::TlsContexts;
 use crate::transport::listen::Listeners;
 use agent_runtime::Runtime;
 use base::KeyspaceId;
@@ -10,8 +11,9 @@ use data_dir::admin_socket;
 use model::acl_memory::AclRecord;
 use proto::trimaranpb::listener_report::Kind;
 use proto::trimaranpb::{Exposure, ListenerReport, SettingWarning};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
-use tls::Role;
+use tls::{Role, Security};
 
 /// Maximum number of warnings in a report, since a configuration file can have any number of
 /// unknown keys. All warnings are still logged.
@@ -24,6 +26,10 @@ pub(crate) struct OwnExposure {
     configured: Exposure,
     /// The embedded agent, whose default token can change at runtime.
     agent: Weak<Runtime>,
+    /// The TLS contexts of the client port and the peer port.
+    ports: [Option<Arc<Security>>; 2],
+    /// True if `--root-password-file` could not be applied at startup, and is still wrong.
+    pub(crate) has_other_root_password: AtomicBool,
     /// True if a non-loopback port accepts clients without a certificate.
     pub(crate) has_unverified_clients: bool,
     /// True if a non-loopback port accepts peers without a certificate.
@@ -34,6 +40,7 @@ impl OwnExposure {
     pub(crate) fn new(
         config: &ServerConfig,
         bound: &Listeners,
+        tls: &TlsContexts,
         agent: Option<&Arc<Runtime>>,
     ) -> Self {
         let configured = Exposure {
@@ -49,7 +56,8 @@ impl OwnExposure {
             ..Exposure::default()
         };
         let agent = agent.map(Arc::downgrade).unwrap_or_default();
-        let mut own = Self { configured, agent, ..Self::default() };
+        let ports = [tls.client.clone(), tls.peer.security.clone()];
+        let mut own = Self { configured, agent, ports, ..Self::default() };
         // Destructure exhaustively, so that a new kind of listener causes a compile error until it
         // is reported here.
         let Listeners {
@@ -121,6 +129,11 @@ impl OwnExposure {
     pub(crate) fn report(&self, gate: &Gate, memory: AclRecord) -> Option<Exposure> {
         let mut report = self.configured.clone();
         report.set_enforced(level_of(gate.known_protection()?));
+        report.has_other_root_password = self.has_other_root_password.load(Ordering::Relaxed);
+        [report.client_revocations, report.peer_revocations] = self.ports.each_ref().map(|port| {
+            let tls::Revoked { count, digest } = port.as_ref()?.revoked(base::checksum::hash64)?;
+            Some(proto::trimaranpb::Revocations { count, digest })
+        });
         report.remembers_acls = memory.requires_acls();
         report.requires_acls |= memory.requires_acls();
         report.refuses_bootstrap |= memory != AclRecord::Never;

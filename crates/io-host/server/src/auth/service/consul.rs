@@ -92,8 +92,8 @@ impl ConsulCaller {
 ///
 /// A server receives all data, so `operator:write` is not enough. The token also needs `acl:write`,
 /// with which its holder could grant itself access to that data anyway.
-pub(crate) async fn may_add_server(dispatcher: &Dispatcher, secret: &str) -> bool {
-    let query = Query { token: Some(Secret::of(secret)), read: Read::OwnToken };
+pub(crate) async fn may_add_server(dispatcher: &Dispatcher, secret: Secret) -> bool {
+    let query = Query { token: Some(secret), read: Read::OwnToken };
     let request = Call::of_node(CONSUL.id()).read(query).with(Consistency::LINEARIZABLE);
     let Ok(served) = submit(dispatcher, request, 0).await else { return false };
     let response = Served::from(served).response;
@@ -105,6 +105,14 @@ pub(crate) async fn may_add_server(dispatcher: &Dispatcher, secret: &str) -> boo
     permit.token().is_some_and(is_valid)
         && permit.writes(consul::Resource::Operator, "")
         && permit.writes(consul::Resource::Acl, "")
+}
+
+/// Returns the hashed secrets of all tokens, or none if they cannot be read.
+pub(crate) async fn secrets(dispatcher: &Dispatcher) -> Vec<Secret> {
+    let query = Query { token: None, read: Read::Tokens(None) };
+    let request = Call::of_node(CONSUL.id()).read(query).with(Consistency::LINEARIZABLE);
+    let Ok(served) = submit(dispatcher, request, 0).await else { return Vec::new() };
+    Served::from(served).response.rows.iter().filter_map(|it| Some(it.token()?.secret)).collect()
 }
 
 impl ConsulKeyspace {
@@ -380,6 +388,23 @@ impl ConsulKeyspace {
     ) -> Result<Served, RequestError> {
         if matches!(command.action, Action::Bootstrap { .. } | Action::SetDefaultPolicy(_)) {
             return Ok(Box::pin(self.acls.change(call, command)).await?.into());
+        }
+        // The audit log records the IDs in a command, and deleting a token by its secret would
+        // succeed without deleting anything.
+        if let Some(id) = command.action.acl_id() {
+            let query = Query { token: Some(Secret::of(&id.to_string())), read: Read::OwnToken };
+            let node = Call::of_node(CONSUL.id());
+            let lookup = submit(&self.dispatcher, node.read(query), 0);
+            let mut served = Served::from(Box::pin(lookup).await?);
+            let token = served.response.rows.first().and_then(|it| it.token());
+            if token.is_some_and(|it| it.accessor != id) {
+                let why = "the ID is the secret of a token; use its accessor ID".into();
+                served.response = consul::Response::rejected(
+                    served.response.revision,
+                    consul::Rejection::Conflict(why),
+                );
+                return Ok(served);
+            }
         }
         let has_token = command.token.is_some();
         self.submit(call.request(Body::Write(command.into())), has_token, bytes).await

@@ -233,6 +233,14 @@ impl<'a> RootView<'a> {
     }
 }
 
+/// Returns true unless the cluster may still have members that do not give a user the identity that
+/// replaces its digest in ACLs.
+pub(crate) async fn knows_user_identities(dispatcher: &Dispatcher) -> bool {
+    let versions = Body::Read(StateQuery::Versions);
+    let response = execute(dispatcher, KeyspaceId::DEFAULT, versions, Consistency::EVENTUAL).await;
+    !matches!(response, Ok(Response::Versions(it)) if it.cluster < model::Version::V4)
+}
+
 /// Authenticates a client as a user, and returns the call with that user as its caller. Returns
 /// `None` if the credentials do not authenticate a user, or an error if they cannot be checked at
 /// the moment.
@@ -245,8 +253,10 @@ pub(crate) async fn log_in(
     if let Proof::Sasl { is_right } = proof {
         dispatcher.gate.logins.limit_proof(&name, from, is_right).await?;
     }
-    // A client that is already authenticated keeps its identity.
-    if !dispatcher.gate.is_unauthenticated(call) {
+    // The password of a client that is already a user must still be recognized as another user's.
+    let has_password = matches!((call.caller(), &proof), (Caller::User { .. }, Proof::Password(_)));
+    let is_second_login = has_password && dispatcher.gate.requires_users();
+    if !dispatcher.gate.is_unauthenticated(call) && !is_second_login {
         return Ok(None);
     }
     let granted = |revision| std::future::ready(Ok(revision));

@@ -356,7 +356,9 @@ impl Driver<'_> {
         loop {
             match updates.recv().await.map(|it| it.payload) {
                 Some(WatchPayload::Event(
-                    WatchEvent::Opened { .. } | WatchEvent::Progress { .. },
+                    WatchEvent::Opened { .. }
+                    | WatchEvent::Progress { .. }
+                    | WatchEvent::Moved { .. },
                 )) => {}
                 Some(WatchPayload::Event(WatchEvent::Changes { revision, .. })) => {
                     return WaitEnd::Change(revision);

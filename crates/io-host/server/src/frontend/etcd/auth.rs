@@ -113,7 +113,13 @@ pub(crate) async fn user_change_password(
 ) -> Result<wire::AuthUserChangePasswordResponse, Status> {
     dispatcher.permit(call, Need::Root, "ChangePassword", &request.name).await?;
     let wire::AuthUserChangePasswordRequest { name, password, hashed_password } = request;
-    let password = new_hash(dispatcher, password, &hashed_password).await?;
+    // A new hash of the same password would have another salt, and would invalidate the user's tokens.
+    let current = crate::auth::users::password_of(dispatcher, name.as_bytes(), true).await;
+    let logins = &dispatcher.gate.logins;
+    let password = match current.and_then(|(hash, _)| hash).filter(|_| !password.is_empty()) {
+        Some(hash) if logins.is_password(password.clone(), hash.clone()).await => hash,
+        _ => new_hash(dispatcher, password, &hashed_password).await?,
+    };
     let change = UsersChange::ChangePassword { name: name.into(), password };
     Ok(wire::AuthUserChangePasswordResponse { header: apply(dispatcher, call, change).await? })
 }

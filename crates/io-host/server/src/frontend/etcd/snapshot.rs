@@ -12,6 +12,7 @@ use api::etcd::maintenance::snapshot::Blobs;
 use base::KeyspaceId;
 use ingress::task;
 use metadata::keyspace::{Keyspace, ServiceKind};
+use metadata::protection::Protection;
 use metadata::state::Metadata;
 use metadata::users::Users;
 use metadata::users::UsersQuery;
@@ -128,7 +129,10 @@ async fn export(
     let users =
         if shard == KeyspaceId::DEFAULT { metadata.users().clone() } else { Users::default() };
     let export = task::blocking(move || EtcdExport::of(snapshot, shard, &users)).await;
-    let export = export.and_then(Result::ok).ok_or(Status::WRONG_RESPONSE)?;
+    let mut export = export.and_then(Result::ok).ok_or(Status::WRONG_RESPONSE)?;
+    if metadata.users().enabled() || metadata.users().protection() > Protection::Open {
+        export.mark_closed();
+    }
     Ok(stream(dispatcher, permit, call, Box::new(export), receipt))
 }
 

@@ -345,6 +345,7 @@ fn to_api(event: event::WatchEvent) -> Result<WatchEvent, Status> {
         } => {
             return Err(Status::WRONG_RESPONSE);
         }
+        event::WatchEvent::Moved { revision } => WatchEvent::Moved { revision },
         event::WatchEvent::NotRetained { oldest } => WatchEvent::Compacted { oldest },
         event::WatchEvent::Error(why) => match end_of_stream(why) {
             Some(why) => return Err(why),

@@ -15,7 +15,7 @@ use crate::transport::budget::pool::Charge;
 use crate::transport::budget::share::{Share, Shares};
 use crate::transport::identity::Origin;
 use crate::transport::traffic::Traffic;
-use api::zookeeper::{ClientReply, Connection, Disconnect, Login, Peer, Step};
+use api::zookeeper::{ClientReply, Connection, Disconnect, Login, Peer, Proof, Step};
 use base::codec::Codec;
 use bytes::{Buf, BytesMut};
 use futures_util::FutureExt;
@@ -439,14 +439,19 @@ impl<'a> Client<'a> {
         };
         let user = tokio::select! {
             biased;
-            user = log_in(dispatcher, &self.call, login, self.origin.from) => user,
+            user = log_in(dispatcher, &self.call, login.clone(), self.origin.from) => user,
             // Abandon the check if the client has disconnected, so that it does not delay other
             // logins.
             () = gone => return Err(BROKEN),
         };
-        if let Some(call) =
-            user.map_err(|_| Disconnect("the login cannot be verified at the moment"))?
+        let user = user.map_err(|_| Disconnect("the login cannot be verified at the moment"))?;
+        if let (Some(_), Proof::Password(password)) = (&user, &login.proof)
+            && crate::auth::service::zookeeper::knows_user_identities(dispatcher).await
         {
+            self.protocol.on_user_password(&login.name, password);
+        }
+        // A client that is already authenticated keeps its identity.
+        if let Some(call) = user.filter(|_| dispatcher.gate.is_unauthenticated(&self.call)) {
             self.share = dispatcher.gate.share_of(&call, self.origin, &mut self.shares);
             self.charges = charges_of(&self.share);
             self.call = call;

@@ -10,6 +10,7 @@
 //! those of a new one.
 
 mod removed;
+pub(super) mod replaced;
 pub(super) mod tombstones;
 mod validate;
 
@@ -342,14 +343,16 @@ impl Keyspaces {
 /// Methods that adapt the keyspaces in a backup to the cluster that is restored from it.
 impl Keyspaces {
     /// Assigns shards and leaders to `members` round-robin, as of `index`. The groups keep their
-    /// IDs, because those are embedded in their state.
+    /// IDs, because those are embedded in their state. A keyspace keeps its replication factor even
+    /// if there are too few members, and the planner adds replicas as more of them join.
     pub(super) fn rebootstrapped(mut self, index: Index, members: &[NodeId]) -> Self {
         self.tombstones = Tombstones::default();
         let mut first = 0;
         for keyspace in self.all.values_mut() {
-            keyspace.replicas = keyspace.replicas.clamp(1, members.len().max(1));
+            let placed = keyspace.replicas.clamp(1, members.len().max(1));
+            keyspace.replicas = base::mutant!(RestoreLowersReplicas, keyspace.replicas, placed);
             for shard in &mut keyspace.shards {
-                let turn = members.iter().cycle().skip(first).take(keyspace.replicas);
+                let turn = members.iter().cycle().skip(first).take(placed);
                 let mut nodes: Vec<NodeId> = turn.copied().collect();
                 let leader = nodes.first().copied().unwrap_or_default();
                 nodes.sort_unstable();

@@ -156,10 +156,13 @@ impl Metadata {
             ) => true,
             // A recovery explicitly lists the lost members, so it accepts every consequence for the
             // existing keyspaces.
-            (Risk::TooFewHolders(id), Change::BeginRebuild(..))
+            (Risk::TooFewHolders(id), Change::BeginRebuild(new, plan, _))
                 if self.keyspaces.is_missing(id) =>
             {
-                false
+                // A restore keeps the replication factor that was chosen for the original.
+                self.version() >= Version::V4
+                    && plan.replaces.is_none()
+                    && !new.has_automatic_replicas
             }
             (_, Change::BeginRebuild(_, plan, _)) => plan.kind == RebuildKind::Recover,
             _ => false,
@@ -252,6 +255,7 @@ const fn may_add_risk(change: &Change) -> bool {
         | Change::Describe { .. }
         | Change::DeleteKeyspace(_)
         | Change::Cleared { .. }
+        | Change::Stored { .. }
         | Change::RememberAcls(_)
         | Change::SetQuota { .. }
         | Change::Protect { .. }

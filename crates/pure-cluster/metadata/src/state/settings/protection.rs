@@ -11,6 +11,7 @@ use crate::keyspace::{KeyspaceError, ServiceKind};
 use crate::protection::Protection;
 use crate::state::keyspaces::Keyspaces;
 use crate::state::members::Membership;
+use crate::users::grants::Grant;
 use crate::users::{Users, UsersChange, UsersError};
 use crate::version::Version;
 use alloc::collections::BTreeMap;
@@ -73,6 +74,7 @@ impl AccessControl {
     pub(crate) fn change_users(
         &mut self,
         members: &Membership,
+        version: Version,
         change: UsersChange,
     ) -> Result<(), UsersError> {
         if change == UsersChange::Open {
@@ -81,7 +83,28 @@ impl AccessControl {
             }
             self.inherits_protection = false;
         }
-        self.users.apply(change)
+        if version < Version::V4 {
+            return self.users.apply(change);
+        }
+        // Setting the current password again must not invalidate any tokens.
+        if let UsersChange::ChangePassword { name, password } = &change
+            && self.users.users.get(name).is_some_and(|it| it.password.as_ref() == Some(password))
+        {
+            return Ok(());
+        }
+        let grant = match &change {
+            UsersChange::GrantRole { user, role } => Some(Grant::of_role(user, role)),
+            UsersChange::GrantPermission { role, permission } => {
+                Some(permission.scope.grant_to(role))
+            }
+            _ => None,
+        };
+        let revision = self.users.revision();
+        self.users.apply(change)?;
+        if let Some(grant) = grant.filter(|_| self.users.revision() > revision) {
+            self.users.recent_grants.push(grant);
+        }
+        Ok(())
     }
 
     /// Records the ACL state reported by a shard. A report from a group that has been replaced is

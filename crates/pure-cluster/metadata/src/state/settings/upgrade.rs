@@ -117,6 +117,13 @@ impl Metadata {
         Ok(())
     }
 
+    /// Closes a restored or recovered cluster whose data was protected by users or settings that
+    /// it no longer has.
+    pub fn close(&mut self) {
+        self.versions.cluster.get_or_insert(Version::NEWEST);
+        self.access.users.close(crate::protection::Protection::Closed);
+    }
+
     /// Upgrades a recovered cluster from version 1 to version 2, because it could not start
     /// otherwise. Its only member supports version 2.
     pub(in crate::state) fn leave_version_1(&mut self) {

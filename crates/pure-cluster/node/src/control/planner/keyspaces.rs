@@ -19,7 +19,7 @@ use base::limits::VOTERS_MAX;
 use base::{GroupId, KeyspaceId, NodeId, RequestId, Time};
 use metadata::keyspace::{Keyspace, KeyspaceError, Shard};
 use metadata::member::{Member, Presence};
-use metadata::rebuild::{DataSize, RebuildKind, RebuildPlan};
+use metadata::rebuild::{DataSize, RebuildPlan};
 use metadata::state::change::Change;
 use model::Version;
 use placement::place::{Node, Placed};
@@ -162,12 +162,20 @@ impl Planner {
         able.extend(voters.unwrap_or_default());
         able.retain(|id| !view.members.is_drained(*id) && !removed.contains(id));
         let able = able.len();
-        // A recovery must not fail just because it, or an earlier recovery, removed too many
-        // members for the replication factor.
-        let is_recovery = rebuild.as_ref().is_some_and(|it| it.kind == RebuildKind::Recover);
-        new.replicas = new.replicas.map(|it| if is_recovery { it.min(able) } else { it });
-        let replicas =
-            new.replicas.unwrap_or(view.metadata.default_replicas(new.service).min(able));
+        let replicas = match new.replicas {
+            // After a recovery or a restore, there can be too few members for the replication
+            // factor. The keyspace keeps that factor, and gets its other replicas later.
+            Some(replicas) if rebuild.is_some() => replicas.min(able),
+            Some(replicas) => replicas,
+            None => view.metadata.default_replicas(new.service).min(able),
+        };
+        if old.is_some() {
+            // The new shards inherit the keyspace's factor at the switch.
+            new.replicas = new.replicas.map(|_| replicas);
+        } else if view.host.version < Version::V4 {
+            // A factor that is too high would be rejected, and a lower one would never grow.
+            new.replicas = new.replicas.filter(|it| *it == replicas);
+        }
 
         let nodes = candidates(view, rebuild.as_deref(), replicas);
         let there = nodes.iter().filter(|node| node.stays).count();
@@ -275,7 +283,7 @@ pub(crate) fn planned(
         service: new.service,
         partition: new.partition,
         protocol: new.protocol.unwrap_or(host.factory.protocol),
-        replicas: placed.first().map_or(0, |placed| placed.replicas.len()),
+        replicas: new.replicas.unwrap_or(placed.first().map_or(0, |it| it.replicas.len())),
         has_automatic_replicas: new.replicas.is_none(),
         quota: None,
         shards: placed.into_iter().map(shard).collect(),

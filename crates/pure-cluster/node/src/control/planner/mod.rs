@@ -153,13 +153,14 @@ pub(crate) struct Planner {
 }
 
 /// The planner's duties, in the order in which they run on each tick.
-pub(crate) const DUTIES: [fn(&mut Planner, &PlannerView<'_>, &mut Vec<PlannerStep>); 13] = [
+pub(crate) const DUTIES: [fn(&mut Planner, &PlannerView<'_>, &mut Vec<PlannerStep>); 14] = [
     Planner::mark_unresponsive,
     Planner::track_liveness,
     Planner::assign_votes,
     Planner::balance_leaders,
     Planner::announce_settled,
     Planner::confirm_deletion,
+    Planner::confirm_checkpoints,
     Planner::balance,
     Planner::place_keyspaces,
     Planner::move_shards,

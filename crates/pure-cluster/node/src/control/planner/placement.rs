@@ -25,6 +25,7 @@ use super::move_budget::MoveBudget;
 use super::substitute::Substitutes;
 use super::{Planner, PlannerStep, PlannerView};
 use crate::control::membership::has_members;
+use crate::control::shards::has_stored;
 use crate::event::{Member, Note, Reason};
 use crate::job::{PlanScope, Planning};
 use crate::replica::Replica;
@@ -58,6 +59,8 @@ pub(super) struct Placement {
     next_leader_check: Time,
     /// The latest keyspace deletion that this node confirmed, and when to resend the confirmation.
     cleared: (Index, Time),
+    /// When to confirm the checkpoints of a rebuilt keyspace again.
+    next_confirmation: Time,
 }
 
 impl Planner {
@@ -231,6 +234,27 @@ impl Planner {
         }
     }
 
+    /// Confirms that this node has checkpoints of its replicas of a rebuilt keyspace. The old shards
+    /// are deleted once enough nodes have confirmed.
+    pub(super) fn confirm_checkpoints(
+        &mut self,
+        view: &PlannerView<'_>,
+        steps: &mut Vec<PlannerStep>,
+    ) {
+        let node = view.host.own.me;
+        let Some((id, stored_by)) = view.metadata.rebuilds().unreleased() else { return };
+        let Some(keyspace) = view.keyspaces.get(id) else { return };
+        if let Some(first_group) = keyspace.group(0)
+            && self.placement.next_confirmation <= view.now
+            && !stored_by.contains(&node)
+            && keyspace.shards.iter().any(|it| it.since(node).is_some())
+            && has_stored(view.host, keyspace)
+        {
+            self.placement.next_confirmation = view.now + view.host.election_timeout();
+            steps.push(PlannerStep::Announce(Vec::from([Change::Stored { node, first_group }])));
+        }
+    }
+
     /// Confirms that this node has removed its replicas of deleted keyspaces. A keyspace name can
     /// be reused once enough nodes have confirmed.
     pub(super) fn confirm_deletion(
@@ -241,8 +265,7 @@ impl Planner {
         let node = view.host.own.me;
         let Some(until) = view.keyspaces.deletion_to_confirm(node) else { return };
         let (confirmed, again) = self.placement.cleared;
-        let here =
-            view.host.groups.iter().map(|(group, _)| group).chain(view.shards.in_transition());
+        let here = view.host.groups.iter().map(|(group, _)| group).chain(view.shards.unconfirmed());
         let left = { here }.any(|group| view.keyspaces.is_gone(group));
         if left || (until <= confirmed && view.now < again) {
             return;

@@ -116,6 +116,12 @@ impl ReadableLog {
         self.committed
     }
 
+    /// Returns all readable entries, including those after a gap.
+    #[must_use]
+    pub fn entries(&self) -> &[Entry] {
+        &self.entries
+    }
+
     /// Returns the memory that the entries use, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         self.entries.iter().map(|it| it.cost() as u64).sum()

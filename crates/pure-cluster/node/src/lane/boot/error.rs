@@ -95,7 +95,8 @@ impl BootError {
     /// Describes the damage if durable data was lost, and returns `None` if the data is merely
     /// inaccessible. Unlike the `Display` output, the description has no hint, because the hint
     /// only applies to a node without peers.
-    pub(super) fn loss(&self) -> Option<String> {
+    #[must_use]
+    pub fn loss(&self) -> Option<String> {
         match self {
             Self::Recover(error) => error.loss(),
             Self::Log { group, index, why: why @ EntryFault::Gap, damaged } => {

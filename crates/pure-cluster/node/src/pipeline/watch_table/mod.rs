@@ -474,7 +474,14 @@ impl WatchTable {
                     Err(WatchEvent::Error(Unavailable::Rebuilding.into()))
                 } else if is_complete(&start) {
                     start.skip_to(handover.first_revision);
-                    self.reopen(host, now, key, entry, start, deadline)
+                    let event = WatchEvent::Moved { revision: handover.first_revision };
+                    self.reopen(host, now, key, entry, start, deadline).inspect(|()| {
+                        out.extend(deadline.is_none().then_some(Action::Watch {
+                            key,
+                            term: NO_TERM,
+                            event,
+                        }));
+                    })
                 } else {
                     Err(WatchEvent::NotRetained { oldest: handover.first_revision })
                 };
@@ -592,6 +599,13 @@ impl WatchTable {
         }
         for (key, why) in unauthorized {
             let term = self.close(host, now, key).unwrap_or(NO_TERM);
+            // A client that can log in again should do so and resume, instead of giving up.
+            let why = match why {
+                RequestError::Forbidden(Forbidden::TokenInvalid | Forbidden::Unauthenticated) => {
+                    Unavailable::RightsChanged.into()
+                }
+                other => other,
+            };
             out.push(Action::Watch { key, term, event: WatchEvent::Error(why) });
         }
         let conditions =

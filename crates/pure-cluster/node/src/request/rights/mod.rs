@@ -20,6 +20,7 @@ use any_model::purpose::RequestPurpose;
 use base::KeyspaceId;
 use base::checksum::hash64;
 use bytes::Bytes;
+use metadata::users::grants::Grant;
 use metadata::users::{Access as Allowed, Caller, ROOT, Scope, User, Users, UsersQuery};
 use model::contract::{Command as _, Filter, Operation};
 use model::digest::digest;
@@ -28,6 +29,9 @@ use model::{Access, Forbidden, KeyRange, Need, RequestError};
 
 /// The capacity of the permission cache.
 const CACHE_MAX: usize = 1024;
+
+/// The number of grants after which a user's sessions are no longer recognized as its own.
+const EARLIER_RIGHTS_MAX: usize = 16;
 
 /// The result of a successful check.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -44,9 +48,13 @@ impl Granted {
     /// Skips the checks for renewing a session or attaching keys to it, if the session was created
     /// with the caller's current permissions. This is used in sharded keyspaces, where those checks
     /// would involve every shard even though the request itself touches only one or two.
-    pub(crate) fn skip_own_sessions(&mut self, body: &Body) {
+    ///
+    /// `earlier` has the fingerprints of further permissions to accept, each of which must be a
+    /// subset of the current ones.
+    pub(crate) fn skip_own_sessions(&mut self, body: &Body, earlier: &[u64]) {
         let Some(rights) = self.write_rights.filter(|_| !body.ends_session()) else { return };
-        self.sessions.retain(|(id, access)| access.read || !has_mark(*id, rights));
+        let is_own = |id| earlier.iter().chain([&rights]).any(|it| has_mark(id, *it));
+        self.sessions.retain(|(id, access)| access.read || !is_own(*id));
     }
 }
 
@@ -77,6 +85,8 @@ struct UserRights {
     write: PermittedSpans,
     /// The fingerprint of `write`.
     write_fingerprint: u64,
+    /// See [`Rights::earlier_write_rights`]. Computed on first use.
+    earlier_fingerprints: Option<Vec<u64>>,
 }
 
 /// A cache of effective permissions, computed from roles on first use.
@@ -201,6 +211,26 @@ impl Rights {
             }
         });
         rejected.map_or(Ok(granted), Err)
+    }
+
+    /// Returns the fingerprints that a user's write permissions had before its latest grants.
+    pub(crate) fn earlier_write_rights(&mut self, users: &Users, request: &Request) -> &[u64] {
+        let Request { caller, keyspace, .. } = request;
+        match (caller, self.who(users, caller, *keyspace)) {
+            (Caller::User { name, .. }, Ok(Principal::User(rights))) => rights
+                .earlier_fingerprints
+                .get_or_insert_with(|| earlier_fingerprints(users, name, *keyspace)),
+            _ => &[],
+        }
+    }
+
+    /// Limits the indirect effects of a user's command to the keys that the user may write.
+    pub(crate) fn confine(&mut self, users: &Users, request: &mut Request) {
+        let Request { caller, keyspace, body: Body::Write(command), .. } = request else { return };
+        command.confine(&mut || match self.who(users, caller, *keyspace) {
+            Ok(Principal::User(rights)) => rights.write.ranges(),
+            _ => Vec::new(),
+        });
     }
 
     /// Returns true if the caller has the given access to all of `keys`.
@@ -346,6 +376,7 @@ impl UserRights {
             is_root: user.roles.contains(ROOT),
             read: spans(Allowed::Write),
             write_fingerprint: write.fingerprint(),
+            earlier_fingerprints: None,
             write,
         }
     }
@@ -353,6 +384,32 @@ impl UserRights {
     fn allows(&mut self, range: &KeyRange, access: Access) -> bool {
         (!access.read || self.read.covers(range)) && (!access.write || self.write.covers(range))
     }
+}
+
+/// Undoes a user's latest grants one by one, and returns the fingerprint of the write permissions
+/// that remain after each.
+fn earlier_fingerprints(users: &Users, name: &Bytes, keyspace: KeyspaceId) -> Vec<u64> {
+    let positions = users.recent_grants.positions();
+    let mut spans = Vec::new();
+    for role in users.users.get(name).into_iter().flat_map(|it| &it.roles) {
+        let of_role = positions.get(&Grant::of_role(name, role));
+        for (scope, access) in users.roles.get(role).into_iter().flatten() {
+            if scope.keyspace == keyspace && *access != Allowed::Read {
+                let granted = of_role.max(positions.get(&scope.grant_to(role)));
+                spans.push((granted, span_of(scope)));
+            }
+        }
+    }
+    spans.sort_unstable();
+    let mut fingerprints = Vec::new();
+    while let Some(&(Some(latest), _)) = spans.last()
+        && fingerprints.len() < EARLIER_RIGHTS_MAX
+    {
+        spans.retain(|(granted, _)| *granted < Some(latest));
+        let remaining = spans.iter().map(|(_, span)| span.clone()).collect();
+        fingerprints.push(PermittedSpans::merged(remaining).fingerprint());
+    }
+    fingerprints
 }
 
 fn span_of(scope: &Scope) -> (Bytes, SpanEnd) {
@@ -380,6 +437,14 @@ impl PermittedSpans {
             }
         }
         Self { all: merged, last: 0 }
+    }
+
+    fn ranges(&self) -> Vec<KeyRange> {
+        let range = |(start, end): (Bytes, SpanEnd)| match end {
+            SpanEnd::Before(end) => KeyRange::Span { start, end },
+            SpanEnd::Unbounded => KeyRange::From(start),
+        };
+        self.all.iter().cloned().map(range).collect()
     }
 
     /// Returns a hash of the permitted key ranges. It does not depend on which roles grant them.

@@ -73,6 +73,7 @@ fn received(site: &Site, watch: WatchKey) -> (Vec<Revision>, Option<&WatchEvent>
     for (_, event) in site.cluster.watched.iter().filter(|it| it.0 == watch) {
         match event {
             WatchEvent::Opened { .. } if revisions.is_empty() => {}
+            WatchEvent::Moved { revision } => assert!(revisions.last() <= Some(revision)),
             WatchEvent::Changes { changes: Events::Etcd(all), .. } => {
                 revisions.extend(all.iter().map(|it| it.revision));
             }

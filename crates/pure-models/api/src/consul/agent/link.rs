@@ -128,7 +128,11 @@ pub fn translate(
             };
             let lookup = Query { token, read };
             let render = Box::new(reply_to_heartbeat);
-            return Ok(Call::Renew { lookup, otherwise: Some(Command { token, action }), render });
+            return Ok(Call::Renew {
+                lookup,
+                otherwise: Some(Command { token, action, writable: None }),
+                render,
+            });
         }
         agent::Call::Read { read, is_stale } => {
             validate_read(&read)?;
@@ -151,7 +155,7 @@ pub fn translate(
         }
         agent::Call::Leave(agent) => checked_name(&agent.node).map(|_| Action::Leave(agent))?,
     };
-    Ok(Call::Write { command: Command { token, action }, render })
+    Ok(Call::Write { command: Command { token, action, writable: None }, render })
 }
 
 /// Renders a heartbeat response. Rows are omitted because heartbeats are sent every second. The

@@ -495,11 +495,12 @@ impl Exchange {
 
     /// Handles a heartbeat the way release 0.2 did, for clusters below version 3.
     fn look_up_without_context(&mut self, heartbeat: Command, render: Render) -> Step {
-        let Command { token, action: Action::Heartbeat { enrollment, .. } } = heartbeat else {
+        let Command { token, action: Action::Heartbeat { enrollment, .. }, .. } = heartbeat else {
             return unexpected_step();
         };
         let lookup = Query { token, read: Read::Presence(enrollment.node.name.clone()) };
-        let otherwise = Some(Box::new(Command { token, action: Action::Enroll(enrollment) }));
+        let otherwise =
+            Some(Box::new(Command { token, action: Action::Enroll(enrollment), writable: None }));
         self.read(Stage::Lookup { token, otherwise, render }, lookup, Consistency::EVENTUAL)
     }
 
@@ -510,7 +511,7 @@ impl Exchange {
         match &otherwise.action {
             Action::Enroll(heartbeat) if old.is_some_and(|it| it.is_replaced_by(heartbeat)) => {
                 let action = Action::Replace(heartbeat.clone());
-                let replace = Command { token: otherwise.token, action };
+                let replace = Command { token: otherwise.token, action, writable: None };
                 self.stage = Stage::Trying { fallback: otherwise, render };
                 Step::Write(replace.into())
             }

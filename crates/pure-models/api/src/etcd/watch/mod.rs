@@ -87,6 +87,11 @@ pub enum WatchEvent {
         /// The watches from the progress request that belong to the same shard as this revision.
         all: Vec<WatchKey>,
     },
+    /// The watch can only be resumed after this revision from now on, and has missed nothing.
+    Moved {
+        /// The revision reached.
+        revision: Revision,
+    },
     /// The requested revision has been compacted, and the node has closed the watch.
     Compacted {
         /// The oldest revision that can be watched.
@@ -101,6 +106,9 @@ pub enum WatchEvent {
 /// Node-wide errors end the stream so that clients reopen all of their watches on another member.
 #[must_use]
 pub fn end_of_stream(why: RequestError) -> Option<Status> {
+    if why == Unavailable::RightsChanged.into() {
+        return Some(Status::LOG_IN_AGAIN);
+    }
     let of_node = matches!(
         why,
         RequestError::Unavailable(Unavailable::NoLeader)
@@ -184,6 +192,10 @@ impl WatchStream {
                 self.opened(id, header.at(revision))
             }
             WatchEvent::Progress { revision, all } => self.progress(id, &all, header.at(revision)),
+            WatchEvent::Moved { revision } => {
+                let has_begun = self.watches.get(&id).is_some_and(|it| it.next <= revision.next());
+                Vec::from_iter(has_begun.then(|| response(id, header.at(revision))))
+            }
             WatchEvent::Compacted { oldest } => self.compacted(id, oldest, header),
             WatchEvent::Ended(why) => self.ended(id, &why.text, header),
         };

@@ -5,6 +5,8 @@ use super::step::{Login, Peer, Proof};
 use crate::zookeeper::auth;
 use crate::zookeeper::settings::Settings;
 use crate::zookeeper::wire::Input;
+use alloc::borrow::Cow;
+use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use base::checksum::content_id;
@@ -22,6 +24,11 @@ const SUPER: Identity = Identity { scheme: Scheme::Super, id: Bytes::new() };
 #[derive(Debug)]
 pub(super) struct Identities {
     pub(super) all: Credentials,
+    /// The digests that are derived from the passwords of cluster users. They match ACLs that list
+    /// them, but an `auth` entry must not reveal them.
+    passwords: Vec<Identity>,
+    /// The identities that stand in for `passwords` in an `auth` entry.
+    users: Vec<Identity>,
     nonce: [u8; 16],
     sasl: SaslStage,
 }
@@ -40,7 +47,8 @@ impl Identities {
         let address = Identity { scheme: Scheme::Ip, id: peer.address.to_string().into() };
         let all = [address].into_iter().chain(settings.skips_acls.then_some(SUPER)).collect();
         let [_, nonce] = peer.random;
-        let mut new = Self { all, nonce, sasl: SaslStage::New };
+        let mut new =
+            Self { all, passwords: Vec::new(), users: Vec::new(), nonce, sasl: SaslStage::New };
         // Subjects that are too long are ignored.
         for subject in peer.subjects.clone() {
             let _ = new.add(settings, Identity { scheme: Scheme::X509, id: subject.into() });
@@ -70,6 +78,28 @@ impl Identities {
             b"x509" if self.has(Scheme::X509) => Ok(None),
             _ => Err(Code::AuthFailed),
         }
+    }
+
+    /// Records that a digest login has used the password of a cluster user. The client then also has
+    /// the identity that this user gets through SASL, which contains only the name.
+    pub(super) fn on_user_password(&mut self, name: &str, password: &str) {
+        let digest = auth::digest(format!("{name}:{password}").as_bytes());
+        let user = Identity { scheme: Scheme::Sasl, id: String::from(name).into() };
+        if !self.passwords.contains(&digest) {
+            self.passwords.push(digest);
+        }
+        if !self.all.contains(&user) {
+            self.all = self.all.iter().chain([&user]).cloned().collect();
+            self.users.push(user);
+        }
+    }
+
+    /// Returns the identities that an `auth` entry in an ACL stands for.
+    pub(super) fn shareable(&self) -> Cow<'_, [Identity]> {
+        if self.passwords.is_empty() {
+            return Cow::Borrowed(&self.all);
+        }
+        self.all.iter().filter(|it| !self.passwords.contains(it)).cloned().collect()
     }
 
     /// Handles a SASL token, and returns the token to send back. Sets `login` if the response
@@ -117,7 +147,7 @@ impl Identities {
     }
 
     fn has(&self, scheme: Scheme) -> bool {
-        self.all.iter().any(|it| it.scheme == scheme)
+        self.all.iter().any(|it| it.scheme == scheme && !self.users.contains(it))
     }
 
     fn add(&mut self, settings: &Settings, identity: Identity) -> Result<(), Code> {
@@ -127,6 +157,7 @@ impl Identities {
         // Compare hashes to avoid leaking information through timing.
         let is_super =
             supers.iter().any(|it| content_id(it.as_bytes()) == content_id(&identity.id));
+        self.users.retain(|it| *it != identity);
         let mut all = self.all.to_vec();
         let length = identity.id.len();
         let new = [is_super.then_some(SUPER), Some(identity)];

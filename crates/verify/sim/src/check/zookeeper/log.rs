@@ -101,7 +101,8 @@ impl Log {
         let zxid = response.replies.last().map_or(before, |it| it.zxid);
         match command {
             Command::Write { session, transactions, .. }
-            | Command::WriteQuotas { session, transactions, .. } => {
+            | Command::WriteQuotas { session, transactions, .. }
+            | Command::WriteQuotasV4 { session, transactions, .. } => {
                 let all = transactions.into_iter().zip(response.replies);
                 self.transactions.extend(all.map(|(ops, reply)| Transaction {
                     session,

@@ -178,7 +178,9 @@ impl MemberStream<'_, '_> {
         };
         match event {
             WatchEvent::Opened { revision } => Ok(WatchResponse { created: true, ..at(revision) }),
-            WatchEvent::Progress { revision, .. } => Ok(at(revision)),
+            WatchEvent::Progress { revision, .. } | WatchEvent::Moved { revision } => {
+                Ok(at(revision))
+            }
             WatchEvent::Changes { revision, changes: Events::Etcd(batches) } => {
                 let mut response = at(revision);
                 for batch in batches.iter() {

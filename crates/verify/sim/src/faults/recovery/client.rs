@@ -3,7 +3,7 @@
 
 use crate::faults::impatient::stores::{Store, is_acknowledgement, keys_in};
 use crate::hardware::disk::{Crash, Moment};
-use crate::params::RecoveryParams;
+use crate::params::{Disaster, RecoveryParams};
 use crate::record::describe;
 use crate::record::{Violation, name};
 use crate::workload::generate;
@@ -90,8 +90,16 @@ impl Client {
 
     /// Runs the world for a number of election timeouts.
     pub(super) fn wait(&self, world: &mut World, elections: u32) -> Outcome {
-        let end = world.now() + world.params.election * elections;
-        run_until(world, end, None).map(drop)
+        self.wait_for(world, world.params.election * elections)
+    }
+
+    pub(super) fn wait_for(&self, world: &mut World, span: core::time::Duration) -> Outcome {
+        run_until(world, world.now() + span, None).map(drop)
+    }
+
+    /// Returns positions that cover every acknowledged write.
+    pub(super) fn last_writes(&self) -> Positions {
+        self.keys.iter().map(|it| (it.group, Index(u64::MAX))).collect()
     }
 
     /// Retries a request at random nodes until `is_final` accepts the response.
@@ -126,7 +134,7 @@ impl Client {
     }
 
     fn stores(&self) -> &'static [Store] {
-        if self.params.is_shard_only {
+        if self.params.disaster == Disaster::DamagedShard {
             &[Store::Sharded]
         } else {
             &[Store::Default, Store::Sharded, Store::Consul]

@@ -4,7 +4,7 @@
 use super::client::{Client, Outcome, Positions, describe_positions};
 use super::damage::{self, IntactEntries};
 use crate::faults::impatient::stores::Store;
-use crate::hardware::host::peer_url;
+use crate::hardware::host::{groups, peer_url};
 use crate::record::{Violation, name};
 use crate::world::{Capture, World};
 use base::GroupId;
@@ -51,7 +51,7 @@ pub(super) fn damage_and_recover(client: &mut Client, world: &mut World) -> Outc
     // If the damage destroyed the first metadata entries, there may be no cluster or keyspace to
     // recover.
     let has_keyspaces = readable.get(&GroupId::METADATA).copied() >= created;
-    let mut recovered = match recover(client, world, &logs) {
+    let mut recovered = match recover(client, world, logs.keys().copied()) {
         Ok(recovered) => recovered,
         Err(RescueError::Damaged(_)) if !has_keyspaces => return Ok(()),
         Err(why) => return Err(Violation::new("recovery/fails", why.to_string())),
@@ -104,16 +104,16 @@ fn damage_majority(
 }
 
 /// Returns a world with one stopped node, whose disk holds the recovered cluster.
-fn recover(
+pub(super) fn recover(
     client: &mut Client,
     world: &mut World,
-    logs: &BTreeMap<usize, IntactEntries>,
+    nodes: impl IntoIterator<Item = usize>,
 ) -> Result<World, RescueError> {
     let segment_bytes = world.params.segment_bytes;
     let mut survivors: Vec<Survivor> = Vec::new();
     let mut master_keys = None;
-    for node in logs.keys() {
-        let host = world.hosts.at_mut(*node);
+    for node in nodes {
+        let host = world.hosts.at_mut(node);
         master_keys.clone_from(&host.options.master_keys);
         let disk = Box::new(ReadOnlyDisk(host.disk.memory().clone()));
         survivors.push(rescue::look(disk, master_keys.as_ref(), segment_bytes)?);
@@ -136,15 +136,23 @@ fn recover(
     Ok(recovered)
 }
 
+/// Starts the first node from a directory that a recovery or a restore has created.
+pub(super) fn start_restored(world: &mut World) -> Outcome {
+    world.start(0, None);
+    let Some(lane) = &world.hosts.at(0).lane else { return Err(world.violations.remove(0)) };
+    for group in groups(lane) {
+        world.invariants.logs.on_restored(group, lane.applied(group).unwrap_or_default());
+    }
+    Ok(())
+}
+
 /// Starts the recovered node, and checks that each group starts at or after its last readable
 /// entry.
 fn start(recovered: &mut World, readable: &Positions) -> Outcome {
-    recovered.start(0, None);
-    let Some(lane) = &recovered.hosts.at(0).lane else {
-        return Err(recovered.violations.remove(0));
-    };
+    start_restored(recovered)?;
+    let lane = recovered.hosts.at(0).lane.as_ref();
     for (group, readable) in readable {
-        let Some(applied) = lane.applied(*group) else { continue };
+        let Some(applied) = lane.and_then(|it| it.applied(*group)) else { continue };
         if applied < *readable {
             let what = format!(
                 "{group} was only recovered up to entry {applied}, although it was readable \
@@ -152,7 +160,6 @@ fn start(recovered: &mut World, readable: &Positions) -> Outcome {
             );
             return Err(Violation::new("recovery/lost", what));
         }
-        recovered.invariants.logs.on_restored(*group, applied);
     }
     Ok(())
 }

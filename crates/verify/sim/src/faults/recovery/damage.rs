@@ -42,13 +42,20 @@ pub(super) fn inspect(
         bytes(&before) != bytes(&after)
     };
     let (heads, records): (Vec<_>, Vec<_>) = extents.iter().partition(|it| it.begin == 0);
+    // A deleted replica leaves entries in the shared log, which recovery does not use.
+    let has_replica = |group: GroupId| {
+        let has_manifest = |slot| before.content(&manifest_name(group, slot)).is_some();
+        group <= GroupId::DEFAULT || Slot::ALL.into_iter().any(has_manifest)
+    };
     let mut intact = IntactEntries::default();
     let mut is_after_damage = false;
     for record in records {
         if is_changed(record) || heads.iter().any(|it| it.file == record.file && is_changed(it)) {
             is_after_damage = true;
             intact.suffix.clear();
-        } else if let Some(entry) = record.entry.filter(|it| is_committed(world, *it)) {
+        } else if let Some(entry) =
+            record.entry.filter(|it| is_committed(world, *it) && has_replica(it.group))
+        {
             let part = if is_after_damage { &mut intact.suffix } else { &mut intact.prefix };
             part.insert((entry.group, entry.index));
         }

@@ -6,16 +6,19 @@
 //! recovered cluster must reflect every write and deletion up to that entry.
 //!
 //! `client` writes and checks keys, `damage` corrupts logs and computes what is readable, and
-//! `cluster` and `shard` perform the two kinds of recovery.
+//! `cluster` and `shard` perform the two kinds of recovery. `intact` and `restore` cover the
+//! disasters after which nothing may be lost.
 
 mod client;
 mod cluster;
 mod damage;
+mod intact;
+mod restore;
 mod shard;
 
 use crate::faults::impatient::stores::Store;
 use crate::hardware::net::Cut;
-use crate::params::RecoveryParams;
+use crate::params::{Disaster, RecoveryParams};
 use crate::workload::generate;
 use crate::world::World;
 use base::GroupId;
@@ -39,11 +42,17 @@ fn script(client: &mut Client, world: &mut World) -> Outcome {
         world.start(node, None);
     }
     create(client, world, Store::Sharded, ServiceKind::Etcd, client.params.shards)?;
-    if client.params.is_shard_only {
+    if client.params.disaster == Disaster::DamagedShard {
         client.write_some(world)?;
         return shard::damage_and_recover(client, world);
     }
     create(client, world, Store::Consul, ServiceKind::Consul, 1)?;
+    match client.params.disaster {
+        Disaster::DamagedMetadata => return intact::damage_metadata(client, world),
+        Disaster::MissedResharding => return intact::miss_resharding(client, world),
+        Disaster::LostCluster => return restore::restore_and_grow(client, world),
+        Disaster::DamagedMajority | Disaster::DamagedShard => {}
+    }
     client.write_some(world)?;
     if world.size() >= 3 && client.prng.chance(2, 3) {
         leave_a_replica_behind(client, world)?;

@@ -65,7 +65,7 @@ pub(super) fn damage_and_recover(client: &mut Client, world: &mut World) -> Outc
     wait_until(client, world, "the damaged nodes were not repaired in time", is_repaired)
 }
 
-fn keyspace(world: &World) -> Keyspace {
+pub(super) fn keyspace(world: &World) -> Keyspace {
     let found = world.hosts.keyspaces().find(|it| it.name == Store::Sharded.name());
     found.expect("the keyspace was created during setup").clone()
 }
@@ -104,7 +104,7 @@ fn best_survivor(world: &mut World, group: GroupId, holders: &[usize]) -> Outcom
     Ok(candidates.into_iter().max().map(|(_, id)| id))
 }
 
-fn rebuild(client: &mut Client, world: &mut World, plan: RebuildPlan) -> Outcome {
+pub(super) fn rebuild(client: &mut Client, world: &mut World, plan: RebuildPlan) -> Outcome {
     let new = client.keyspace(Store::Sharded, ServiceKind::Etcd, client.params.shards);
     let change = KeyspaceChange::BeginRebuild(new, plan.into(), SpaceCheck::default());
     let request = generate::of_cluster(Body::ChangeKeyspaces(change));
@@ -118,7 +118,7 @@ fn rebuild(client: &mut Client, world: &mut World, plan: RebuildPlan) -> Outcome
     })
 }
 
-fn wait_until(
+pub(super) fn wait_until(
     client: &Client,
     world: &mut World,
     otherwise: &str,

@@ -142,6 +142,7 @@ pub(crate) fn watch_event(event: &WatchEvent) -> String {
         WatchEvent::Changes { revision, changes } => {
             format!("[{}] at revision {}", events(changes), revision.0)
         }
+        WatchEvent::Moved { revision } => format!("moved to new shards at revision {}", revision.0),
         WatchEvent::Progress { revision, .. } => format!("progress to revision {}", revision.0),
         WatchEvent::NotRetained { oldest } => {
             format!("compacted (the oldest revision is {})", oldest.0)

@@ -16,7 +16,8 @@ pub(crate) fn command(command: &Command) -> String {
         Command::Connect { id, .. } => format!("resume session {id}"),
         Command::Close { session: it } => format!("close {}", session(*it)),
         Command::Write { session: it, transactions, .. }
-        | Command::WriteQuotas { session: it, transactions, .. } => {
+        | Command::WriteQuotas { session: it, transactions, .. }
+        | Command::WriteQuotasV4 { session: it, transactions, .. } => {
             format!("{} in {}", list(transactions.iter().map(|it| ops(it))), session(*it))
         }
         Command::Expire { ids } => format!("expire sessions [{}]", list(ids)),

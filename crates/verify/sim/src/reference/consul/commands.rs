@@ -48,7 +48,7 @@ impl ConsulModel {
         }
     }
 
-    fn run(&mut self, Command { token, action }: &Command) -> Result<Rows, Vec<Failure>> {
+    fn run(&mut self, Command { token, action, .. }: &Command) -> Result<Rows, Vec<Failure>> {
         // The ACL bootstrap does not require a token.
         let caller =
             self.identify(token.filter(|_| !matches!(action, Action::Bootstrap { .. })))?;

@@ -26,13 +26,15 @@ impl ZooKeeperModel {
         let mut result = Ok(Outcome::Done);
         match command {
             Command::Write { session, credentials, time_ms, transactions }
-            | Command::WriteQuotas { session, credentials, time_ms, transactions } => {
-                let authorizes_quotas = matches!(command, Command::WriteQuotas { .. });
+            | Command::WriteQuotas { session, credentials, time_ms, transactions }
+            | Command::WriteQuotasV4 { session, credentials, time_ms, transactions } => {
+                let authorizes_quotas = !matches!(command, Command::Write { .. });
                 let writer = write::Writer {
                     session: *session,
                     credentials,
                     time_ms: *time_ms,
                     authorizes_quotas,
+                    lifts_early_quotas: matches!(command, Command::WriteQuotasV4 { .. }),
                 };
                 let run = |ops: &Vec<_>| {
                     let outcomes = self.transact(&writer, ops);

@@ -12,6 +12,14 @@ pub(super) struct Writer<'a> {
     pub(super) credentials: &'a [Identity],
     pub(super) time_ms: i64,
     pub(super) authorizes_quotas: bool,
+    pub(super) lifts_early_quotas: bool,
+}
+
+/// Returns the subtree that a znode under `/zookeeper/quota` refers to.
+fn quota_subtree(path: &str) -> Option<String> {
+    let names = path.strip_prefix("/zookeeper/quota/")?.split('/');
+    let names = names.take_while(|it| !["zookeeper_limits", "zookeeper_stats"].contains(it));
+    Some(format!("/{}", Vec::from_iter(names).join("/")))
 }
 
 fn require_version(current: i32, expected: i32) -> Result<(), Code> {
@@ -54,11 +62,31 @@ impl ZooKeeperModel {
         outcomes
     }
 
+    /// Returns true if `op` changes a quota znode that any client could create before its subtree
+    /// existed.
+    fn is_early_quota(&self, caller: &[Identity], op: &Op) -> bool {
+        let (Op::SetData { path, .. } | Op::Delete { path, .. } | Op::SetAcl { path, .. }) = op
+        else {
+            return false;
+        };
+        let path = text(path);
+        let created = |path: &str| self.znodes.get(path).map(|it| it.stat.czxid);
+        let Some((top, quota)) = quota_subtree(&path).zip(created(&path)) else { return false };
+        let mut authority = top.as_str();
+        while created(authority) > Some(quota) {
+            authority = parent_of(authority);
+        }
+        authority != top && self.open(authority, caller, ADMIN).is_ok()
+    }
+
     fn run(&mut self, writer: &Writer<'_>, op: &Op) -> Result<Outcome, Code> {
         let caller = writer.credentials;
         if writer.authorizes_quotas {
             self.require_quota_admin(caller, op)?;
         }
+        let superuser = [Identity { scheme: zookeeper::Scheme::Super, id: Default::default() }];
+        let lifts = writer.lifts_early_quotas && self.is_early_quota(caller, op);
+        let caller = if lifts { &superuser } else { caller };
         match op {
             Op::Create { path, data, acls, mode, is_sequential } => {
                 let zxid = self.zxid + 1;
@@ -120,14 +148,9 @@ impl ZooKeeperModel {
             }
             _ => return Ok(()),
         };
-        let Some(rest) =
-            path.strip_prefix("/zookeeper/quota/").filter(|_| exists(parent_of(&path)))
-        else {
+        let Some(top) = quota_subtree(&path).filter(|_| exists(parent_of(&path))) else {
             return Ok(());
         };
-        let names =
-            rest.split('/').take_while(|it| !["zookeeper_limits", "zookeeper_stats"].contains(it));
-        let top = format!("/{}", Vec::from_iter(names).join("/"));
         let mut nearest = top.as_str();
         while !exists(nearest) {
             nearest = parent_of(nearest);

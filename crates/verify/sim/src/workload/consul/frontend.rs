@@ -316,7 +316,9 @@ impl Frontend {
         let found = self.open.iter().find(|(_, it)| it.waiting.is_some_and(|it| it.key == key));
         let Some((&number, open @ &Open { waiting: Some(waiting), .. })) = found else { return };
         let end = match event {
-            WatchEvent::Opened { .. } | WatchEvent::Progress { .. } => return,
+            WatchEvent::Opened { .. } | WatchEvent::Progress { .. } | WatchEvent::Moved { .. } => {
+                return;
+            }
             WatchEvent::Changes { revision, changes: Events::Consul(changes) } => {
                 let first = changes.first().map_or(*revision, Change::revision);
                 self.woken.extend(open.wait(waiting.after, Some(first)));

@@ -388,6 +388,7 @@ impl CounterWatch {
                     self.from = Some(revision.next());
                 }
             }
+            WatchEvent::Moved { revision } => self.from = self.from.max(Some(revision.next())),
             WatchEvent::NotRetained { .. } => *self = Self::default(),
             WatchEvent::Error(error @ RequestError::Bad(_)) if self.version.is_some() => {
                 return Some(format!(

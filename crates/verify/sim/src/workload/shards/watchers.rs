@@ -228,7 +228,7 @@ impl Watcher {
                 self.owed += 1;
                 world.counts.relayed += u64::from(!self.is_held_by(node, world));
             }
-            WatchEvent::Progress { revision, .. } => {
+            WatchEvent::Progress { revision, .. } | WatchEvent::Moved { revision } => {
                 history.progress.push((*revision, history.batches.len()));
             }
             WatchEvent::NotRetained { oldest } => {

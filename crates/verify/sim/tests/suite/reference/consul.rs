@@ -425,7 +425,11 @@ fn compare(seed: u64, reached: &mut Reached) {
         // Advance by round amounts, so that the log time often equals a deadline exactly.
         log_time += pick(&mut prng, &[0, 0, 0, 1, 250, 1000]);
         let before = model.revision();
-        let command = Command { token: caller(&mut prng), action: action(&mut prng, &machine) };
+        let command = Command {
+            token: caller(&mut prng),
+            action: action(&mut prng, &machine),
+            writable: None,
+        };
         let context = || format!("{seed}/{step}: {command:?}");
         let written = plain(apply(&mut machine, &command, log_time));
         assert_eq!(written, model.apply(&command, log_time), "{}", context());

@@ -161,7 +161,13 @@ fn command(prng: &mut Prng, attachments: &[Attachment], zxid: Revision) -> Comma
         8 => Command::Renew { new_leader: prng.chance(1, 2), ids },
         9 | 10 => Command::Clean,
         11 => Command::Configure { text: pick(prng, &["one", "two"]).into(), after: 0 },
-        12..=25 => Command::WriteQuotas {
+        12..=18 => Command::WriteQuotasV4 {
+            session,
+            credentials: credentials(prng),
+            time_ms: prng.below(1000).cast_signed(),
+            transactions: vec![transaction(prng)],
+        },
+        19..=25 => Command::WriteQuotas {
             session,
             credentials: credentials(prng),
             time_ms: prng.below(1000).cast_signed(),

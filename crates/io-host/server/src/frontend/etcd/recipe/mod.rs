@@ -125,7 +125,11 @@ impl RecipeRunner {
                     return Outcome::Lost;
                 }
                 WatchPayload::Event(WatchEvent::Error(why)) => return Outcome::Error(why),
-                WatchPayload::Event(WatchEvent::Opened { .. } | WatchEvent::Progress { .. }) => {}
+                WatchPayload::Event(
+                    WatchEvent::Opened { .. }
+                    | WatchEvent::Progress { .. }
+                    | WatchEvent::Moved { .. },
+                ) => {}
             }
         }
     }

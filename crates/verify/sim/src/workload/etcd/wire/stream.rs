@@ -132,6 +132,7 @@ impl WatchClient {
                 return Err("an etcd watch received events from another data model".into());
             }
             WatchEvent::Progress { revision, all } => watch::WatchEvent::Progress { revision, all },
+            WatchEvent::Moved { revision } => watch::WatchEvent::Moved { revision },
             WatchEvent::NotRetained { oldest } => watch::WatchEvent::Compacted { oldest },
             WatchEvent::Error(why) if end_of_stream(why).is_some() => {
                 return Ok(vec![WatchMessage::Ended]);

@@ -1,6 +1,8 @@
 //! User operations that run with the node's own permissions: creating `root`, checking passwords
 //! and issuing tokens.
 
+pub(crate) mod root_password;
+
 use super::authenticator::logins::{Attempt, LoginError, Memory};
 use super::call::Call;
 use super::dispatcher::Dispatcher;
@@ -101,6 +103,21 @@ async fn request_as_node(
 ) -> Option<UsersResponse> {
     let request = Call::of_node(KeyspaceId::DEFAULT).request(body).with(level);
     dispatcher.users(request).await.ok().map(|(response, _)| response)
+}
+
+/// Returns a user's password hash, if it has one, and the auth revision. Returns `None` if they are
+/// unavailable. Unless `is_current` is set, they come from this node's copy.
+pub(crate) async fn password_of(
+    dispatcher: &Dispatcher,
+    name: &[u8],
+    is_current: bool,
+) -> Option<(Option<Bytes>, u64)> {
+    let query = StateQuery::Users(UsersQuery::Login(Bytes::copy_from_slice(name)));
+    let level = if is_current { Consistency::LINEARIZABLE } else { Consistency::EVENTUAL };
+    match request_as_node(dispatcher, Body::Read(query), level).await? {
+        UsersResponse::Login { password, revision } => Some((password, revision)),
+        _ => None,
+    }
 }
 
 /// Returns whether authentication is enabled. This requires no permission, because any other call

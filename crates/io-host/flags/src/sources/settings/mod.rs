@@ -1,6 +1,8 @@
 //! Looks up server settings by flag name, across the command line, the environment and the
 //! configuration files.
 
+pub(crate) mod variables;
+
 use super::args::ServerArgs;
 use super::etcd::{EXPERIMENTAL, Flag, boolean};
 use super::urls;
@@ -18,7 +20,7 @@ use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::time::Duration;
-use treatment::{Notices, Treatment};
+use treatment::Notices;
 
 /// The etcd flags that restrict who may connect.
 const RESTRICTIONS: [&str; 9] = [
@@ -265,7 +267,7 @@ impl<'a> Settings<'a> {
                 flag.note(&origin, &value, has_data, &mut notices);
             }
         }
-        self.note_unknown_variables(&names, &mut notices);
+        notices.extend(variables::check(self.environment));
         notices
     }
 
@@ -277,27 +279,6 @@ impl<'a> Settings<'a> {
         RESTRICTIONS.contains(&name)
             && resolve_option(flag, name, "ETCD_", self.environment).is_some_and(is_on)
             && !self.find(name).is_some_and(is_on)
-    }
-
-    /// Reports unknown environment variables. Container images and Kubernetes set many unrelated
-    /// variables with these prefixes, so only names that resemble a flag produce a warning.
-    fn note_unknown_variables(&self, flags: &[&str], notices: &mut Notices) {
-        for name in self.environment.names() {
-            let mut prefixes = ["TRIMARAN_", "ETCD_"].into_iter();
-            let Some(prefix) = prefixes.find(|it| name.starts_with(it)) else { continue };
-            let as_flag = name.trim_start_matches(prefix).replace('_', "-").to_lowercase();
-            match table::nearest(&as_flag, flags).map(|it| variable(prefix, it)) {
-                Some(meant) if meant == name => {}
-                Some(meant) => {
-                    let why = "this environment variable does not match any flag";
-                    notices.warn(name, why, &format!("rename it to {meant}"));
-                }
-                None if prefix == "ETCD_" => {
-                    notices.add(name, Treatment::Ignored("etcd also ignores this variable"));
-                }
-                None => {}
-            }
-        }
     }
 
     /// Returns the items of a comma-separated setting.

@@ -5,6 +5,9 @@
 //! responding node  its hello | length u32 | Answer
 //! ```
 
+pub(crate) mod newcomer;
+
+use self::newcomer::{TokenProof, reject_plaintext};
 use super::admission;
 use super::handshake::{HandshakeError, JOINING, read_hello, receive, send};
 use super::peers::HELLO_TIMEOUT;
@@ -14,6 +17,7 @@ use crate::transport::certificates::PeerTls;
 use base::NodeId;
 use base::limits::{MEMBERS_MAX, URL_BYTES_MAX, URLS_MAX};
 use config::Member;
+use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use model::servers::Server;
 use node::peer::hello::Hello;
@@ -138,10 +142,17 @@ impl Responder {
         let question = timeout(HELLO_TIMEOUT, receive(connection, QUESTION_BYTES_MAX));
         let question: Question = question.await??;
         let certificate = connection.peer();
-        let (mut respond, change) = match admission::check_kind(certificate, &self.tls) {
+        let (mut respond, mut change) = match admission::check_kind(certificate, &self.tls) {
             Ok(()) => {
                 let token = match &self.probe {
-                    Some(probe) => probe.verify_acl_tokens(&question.acl_tokens).await,
+                    Some(probe) => {
+                        let proof = TokenProof::for_question(&question);
+                        probe
+                            .verify_token_proofs(&question.token_proofs, |token, it| {
+                                proof.verify(token, it)
+                            })
+                            .await
+                    }
                     None => AclProof::Missing,
                 };
                 let credential = |url: &str| admission::covers(certificate, &self.tls, url);
@@ -150,6 +161,14 @@ impl Responder {
             Err(rejection) => (QueryResponse { rejection, ..QueryResponse::default() }, None),
         };
         if let Some(probe) = &self.probe {
+            if question.lacks_key
+                && respond.has_begun
+                && is_cluster_encrypted(probe, &self.tls).await
+            {
+                (respond, change) = (reject_plaintext(respond), None);
+            }
+            // A newcomer must not count as an unencrypted member, or it would admit itself.
+            respond.is_encrypted = (!self.starter.lacks_key()).then(|| probe.is_encrypted());
             respond.is_stopping = probe.dispatcher.node_view().is_stopping();
             if let Some(change) = change
                 && let Err(problem) = probe.change_for_peer(change).await
@@ -178,4 +197,18 @@ impl Responder {
         admission::check_kind(connection.peer(), &self.tls).ok()?;
         self.starter.input(|it, now| it.on_hello(now, &hello, &from.ip().to_string())).ok()
     }
+}
+
+/// Returns true if this member and all others that respond encrypt their data.
+async fn is_cluster_encrypted(probe: &Probe, tls: &PeerTls) -> bool {
+    if !probe.is_encrypted() {
+        return false;
+    }
+    let members = probe.members().await.map(|(_, members)| members).unwrap_or_default();
+    let me = probe.dispatcher.header().member_id;
+    let others = members.iter().filter(|it| it.id != me && it.has_started());
+    let pings = others.flat_map(|it| &it.peer_urls).map(|url| ping(tls, url));
+    !join_all(pings).await.into_iter().flatten().any(|outcome| {
+        matches!(outcome, QueryOutcome::Responded { response, .. } if response.is_encrypted == Some(false))
+    })
 }

@@ -1,0 +1,126 @@
+//! Remembers the shards that a rebuild has replaced.
+//!
+//! At the switch, the initial data of a new shard is only in its logs, where one damaged record loses
+//! all of it, and a member that missed the rebuild has no copy at all. The members therefore keep the
+//! files of the old shards for a while. This record tells them which files those are and when a
+//! quorum has checkpoints of the new shards, and lets a quorum recovery put the old ones back.
+
+use super::{Keyspaces, places};
+use crate::keyspace::{Keyspace, Partition, Shard};
+use alloc::vec::Vec;
+use base::codec::{Fixed, Flag, List, Usual};
+use base::{GroupId, KeyspaceId, NodeId};
+use consensus::kind::ProtocolKind;
+
+/// The number of rebuilds whose old shards are remembered.
+pub(in crate::state) const REPLACED_MAX: usize = 256;
+
+/// The shards that the latest rebuilds have replaced.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(in crate::state) struct Replaced {
+    /// Oldest first.
+    all: Vec<ReplacedShards>,
+    /// The nodes that have checkpoints of the shards that replace the last entry of `all`, or `None`
+    /// once they include a quorum of each shard.
+    stored_by: Option<Vec<NodeId>>,
+}
+
+base::record!(Replaced { all: List<Usual, REPLACED_MAX>, stored_by });
+
+impl Replaced {
+    /// Records that the current shards of a keyspace are being replaced.
+    pub(in crate::state) fn add(&mut self, keyspace: &Keyspace, were_filled: bool) {
+        self.all.push(ReplacedShards {
+            keyspace: keyspace.id,
+            first_group: keyspace.group(0).unwrap_or_default(),
+            count: keyspace.shards.len() as u64,
+            partition: keyspace.partition,
+            protocol: keyspace.protocol,
+            were_filled,
+        });
+        self.all.drain(..self.all.len().saturating_sub(REPLACED_MAX));
+        self.stored_by = Some(Vec::new());
+    }
+
+    pub(in crate::state) fn newest_first(&self) -> impl Iterator<Item = &ReplacedShards> {
+        self.all.iter().rev()
+    }
+
+    pub(in crate::state) fn unreleased(&self) -> Option<(KeyspaceId, &[NodeId])> {
+        Some((self.all.last()?.keyspace, self.stored_by.as_deref()?))
+    }
+
+    /// Records that `node` has checkpoints of its replicas of the keyspace's current shards.
+    pub(in crate::state) fn on_stored(&mut self, keyspace: &Keyspace, node: NodeId) {
+        let is_awaited = self.unreleased().is_some_and(|(id, _)| id == keyspace.id);
+        let Some(stored_by) = self.stored_by.as_mut().filter(|_| is_awaited) else { return };
+        let is_holder = |node: &NodeId| keyspace.shards.iter().any(|it| it.since(*node).is_some());
+        stored_by.retain(|it| *it != node);
+        stored_by.push(node);
+        stored_by.retain(is_holder);
+        if keyspace.shards.iter().all(|it| it.has_majority(|node| stored_by.contains(&node))) {
+            self.stored_by = None;
+        }
+    }
+
+    /// Forgets the shards of a deleted keyspace.
+    pub(in crate::state) fn forget(&mut self, keyspace: KeyspaceId) {
+        if self.unreleased().is_some_and(|(id, _)| id == keyspace) {
+            self.stored_by = None;
+        }
+        self.all.retain(|it| it.keyspace != keyspace);
+    }
+}
+
+/// The shards that a keyspace had before a rebuild. Requires cluster version 4.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ReplacedShards {
+    /// The keyspace that the shards belonged to.
+    pub keyspace: KeyspaceId,
+    /// The group of the first shard. The others follow consecutively.
+    first_group: GroupId,
+    count: u64,
+    partition: Partition,
+    /// The consensus protocol that the shards used.
+    pub protocol: ProtocolKind,
+    /// True if the shards were themselves filled by a rebuild.
+    pub were_filled: bool,
+}
+
+/// The encoding of a [`Partition`] on its own.
+struct PartitionRule;
+base::record!(Partition as PartitionRule { delimiter, depth, skips_leading_delimiter: Flag });
+
+base::record!(ReplacedShards {
+    keyspace: Fixed,
+    first_group,
+    count,
+    partition: PartitionRule,
+    protocol,
+    were_filled: Flag
+});
+
+impl ReplacedShards {
+    /// Returns the groups of the shards, in shard order.
+    pub fn groups(&self) -> impl Iterator<Item = GroupId> + use<> {
+        (self.first_group.0..self.first_group.0 + self.count).map(GroupId)
+    }
+
+    /// Returns true if `group` replicated one of the shards.
+    pub fn contains(&self, group: GroupId) -> bool {
+        group.0.checked_sub(self.first_group.0).is_some_and(|it| it < self.count)
+    }
+}
+
+impl Keyspaces {
+    /// Gives a keyspace its earlier shards back, without any holders.
+    pub(in crate::state) fn revert(&mut self, old: &ReplacedShards) {
+        let Ok(current) = self.remove(old.keyspace) else { return };
+        let shards: Vec<Shard> =
+            old.groups().map(|group| Shard { group, ..Shard::default() }).collect();
+        let keyspace =
+            Keyspace { partition: old.partition, protocol: old.protocol, shards, ..current };
+        self.places.extend(places(&keyspace));
+        self.all.insert(keyspace.id, keyspace);
+    }
+}

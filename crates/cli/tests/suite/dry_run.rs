@@ -219,4 +219,9 @@ fn the_log_the_dry_run_and_cluster_doctor_give_the_same_warning() {
     ] {
         assert!(found.contains(part), "{part}: {found}");
     }
+    let mut command = called("trimaran", &dir);
+    command.env("TRIMARAN_ENCRYPTION_KEYFILE", "key");
+    let found = output(command, &words(&format!("doctor -- etcd {flags}")));
+    assert_eq!(found.code, Some(5), "{found:?}");
+    assert!(found.out.contains("try: rename it to TRIMARAN_ENCRYPTION_KEY_FILE"), "{found:?}");
 }

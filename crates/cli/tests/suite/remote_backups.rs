@@ -101,7 +101,7 @@ fn an_encrypted_backup_is_uploaded_to_s3_and_restored_from_there() {
     std::fs::write(cluster.dir.join("short"), &fetched[..fetched.len() - 1]).unwrap();
     for (words, error) in [
         ("snapshot status fetched", "--identity"),
-        ("snapshot status fetched --identity other", "cannot decrypt the backup"),
+        ("snapshot status fetched --identity other", "No matching keys found"),
         ("recover keyspace orders --yes --from short --identity key", "nothing was changed"),
         ("snapshot save file --encrypt-to age1wrong", "--encrypt-to: "),
     ] {

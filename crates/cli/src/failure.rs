@@ -5,6 +5,9 @@ use std::io::{ErrorKind, Write, stderr};
 use std::path::Path;
 use std::process::ExitCode;
 
+/// The exit code for invalid arguments.
+const ARGUMENTS_CODE: u8 = 128;
+
 /// A command error, to be printed on stderr.
 #[derive(Debug)]
 pub(crate) struct Failure {
@@ -96,7 +99,12 @@ impl Failure {
 
     /// Creates an error for invalid arguments.
     pub(crate) fn arguments(text: impl Into<String>) -> Self {
-        Self::new(128, text)
+        Self::new(ARGUMENTS_CODE, text)
+    }
+
+    /// Returns true if the command cannot succeed with these arguments.
+    pub(crate) const fn needs_other_arguments(&self) -> bool {
+        self.code == ARGUMENTS_CODE
     }
 
     /// Prefixes the message with the operation that failed.

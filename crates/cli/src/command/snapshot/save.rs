@@ -114,7 +114,7 @@ fn reject_plaintext(is_encrypted: bool, recipients: &RecipientArgs) -> Result<()
     if !is_encrypted || is_allowed || !recipients.encrypt_to.is_empty() {
         return Ok(());
     }
-    Err(Failure::error(
+    Err(Failure::arguments(
         "nothing was saved: the cluster encrypts its data at rest, but this backup would not be \
          encrypted\n  try: add --encrypt-to RECIPIENT, or --allow-plaintext",
     ))

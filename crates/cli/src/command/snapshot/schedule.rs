@@ -74,7 +74,7 @@ pub(super) async fn run(args: &ScheduleArgs, context: &ClientContext) -> Result<
     }
 }
 
-/// Saves backups on schedule. Only returns if `--every` is not set.
+/// Saves backups on schedule. With `--every`, only returns if no retry could succeed.
 async fn repeat(args: &ScheduleArgs, context: &ClientContext) -> Result<(), Failure> {
     let mut retry = RETRY;
     // A complete backup whose upload failed. Retry it instead of taking a new one, which would
@@ -104,7 +104,8 @@ async fn repeat(args: &ScheduleArgs, context: &ClientContext) -> Result<(), Fail
             }
             Err(why) => Err(why),
         };
-        let Some(every) = args.every else { return write(outcome?) };
+        let is_refused = outcome.as_ref().is_err_and(Failure::needs_other_arguments);
+        let Some(every) = args.every.filter(|_| !is_refused) else { return write(outcome?) };
         let next =
             if outcome.is_ok() { due_from + every } else { (due_from + every).min(began + retry) };
         retry = if outcome.is_ok() { RETRY } else { (retry * 2).min(every) };

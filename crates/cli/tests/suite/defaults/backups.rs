@@ -35,7 +35,7 @@ fn an_etcd_format_backup_does_not_silently_omit_a_keyspace() {
 fn a_plaintext_backup_of_an_encrypted_cluster_needs_consent() {
     let machine = Machine::new("defaults-plaintext");
     let _node = machine.start(&[&KeyFile::new("defaults-plaintext").flag()]);
-    for line in ["save backup", "save backup --format=etcd", "schedule hourly"] {
+    for line in ["save backup", "save backup --format=etcd", "schedule hourly --every=1h"] {
         assert_fails(machine.as_stranger(&format!("snapshot {line}")), "--allow-plaintext");
     }
     assert!(!machine.home.join("backup").exists() && !machine.home.join("backup.part").exists());

@@ -104,7 +104,7 @@ fn serve_local(agent: &mut Agent, local: Local) -> Option<Reply> {
         }
         Local::View(view) => return Some((view.render)(&agent.view(&permit, &view.wanted))),
         Local::Describe(render) => {
-            return Some(render(&Description { node: agent.node().clone(), cluster: None }));
+            return Some(render(&Description::new(agent.node().clone(), None, Some(&permit))));
         }
         Local::Control(_) => {}
     }

@@ -231,6 +231,25 @@ fn the_owner_of_a_subtree_can_only_lift_a_quota_that_predates_it() {
 }
 
 #[test]
+fn node_metadata_is_only_shown_to_callers_who_may_read_it() {
+    let machine = Machine::new("defaults-meta");
+    let [port] = ports();
+    fs::create_dir(machine.home.join("consul.d")).unwrap();
+    fs::write(machine.home.join("consul.d/meta.hcl"), "node_meta { rack = \"r7\" }").unwrap();
+    let listen = format!("--listen-consul-urls=http://127.0.0.1:{port}");
+    let flags = [&listen, "--consul-acl-default-policy=deny", "--consul-config-dir=consul.d"];
+    let _node = machine.start_protected(&flags);
+    let token = consul(port, "", "PUT /v1/acl/bootstrap", "").json()["SecretID"].clone();
+    let own = |token| consul(port, token, "GET /v1/agent/self", "").json();
+    assert_eq!(own(token.as_str().unwrap())["Meta"]["rack"], "r7");
+    for token in ["", "unknown"] {
+        assert!(
+            own(token)["Config"]["NodeName"].is_string() && own(token)["Meta"]["rack"].is_null()
+        );
+    }
+}
+
+#[test]
 fn status_and_doctor_report_a_member_that_has_not_loaded_the_revocation_list() {
     let [first, second] = ["a", "b"].map(|it| Machine::new(&format!("defaults-crl-{it}")));
     let certs = |line: &str| {

@@ -271,10 +271,11 @@ impl HostAgent {
             route_local(request.method.as_str(), request.path.as_str(), request.body, &context)?;
         let permit = self.permit(secret.clone(), local.writes());
         Ok(match local {
-            Local::Describe(render) => render(&Description {
-                node: self.runtime.inspect(|it| it.node().clone()),
-                cluster: None,
-            }),
+            Local::Describe(render) => {
+                let node = self.runtime.inspect(|it| it.node().clone());
+                let permit = if node.meta.is_empty() { None } else { permit.await.ok() };
+                render(&Description::new(node, None, permit.as_ref()))
+            }
             Local::View(view) => {
                 self.runtime.view(view, || self.permit(secret.clone(), false)).await?
             }

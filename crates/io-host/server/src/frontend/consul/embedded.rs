@@ -160,10 +160,9 @@ impl ConsulService {
         Ok(match local {
             Local::Describe(render) => {
                 let cluster = self.keyspace.cluster().await?;
-                render(&Description {
-                    node: self.agent.inspect(|it| it.node().clone()),
-                    cluster: Some(cluster),
-                })
+                let node = self.agent.inspect(|it| it.node().clone());
+                let permit = if node.meta.is_empty() { None } else { permit.await.ok() };
+                render(&Description::new(node, Some(cluster), permit.as_ref()))
             }
             Local::View(view) => self.agent.view(view, || self.permit(caller, false)).await?,
             Local::Update { id, outcome } => self.agent.update(&id, outcome, &permit.await?).await,

@@ -17,7 +17,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::checksum::hash64;
-use consul::{Check, Health, Node, Rejection, Service};
+use consul::{Check, Health, Node, Permit, Rejection, Resource, Service};
 use consul::{NODE_MAINTENANCE, SERVICE_MAINTENANCE};
 use core::time::Duration;
 use serde_json::{Value as Json, json};
@@ -33,8 +33,8 @@ pub enum Local {
         outcome: Outcome,
     },
     View(LocalView),
-    /// Describes the agent. This requires no permissions, because many clients cannot start without
-    /// it.
+    /// Describes the agent. Only the node's metadata requires a permission, because many clients
+    /// cannot start without the rest.
     Describe(Render<Description>),
     /// Controls the agent process. This requires write permission on the agent.
     Control(Control),
@@ -66,9 +66,21 @@ pub enum Control {
 #[derive(Clone, Debug)]
 pub struct Description {
     /// The agent's node.
-    pub node: Node,
+    pub(super) node: Node,
     /// The cluster information on a server, or `None` on a client agent.
-    pub cluster: Option<Cluster>,
+    pub(super) cluster: Option<Cluster>,
+}
+
+impl Description {
+    /// Describes a node. Its metadata is left out unless `permit` may read the node or its agent.
+    #[must_use]
+    pub fn new(mut node: Node, cluster: Option<Cluster>, permit: Option<&Permit>) -> Self {
+        let reads = |resource| permit.is_some_and(|it| it.reads(resource, &node.name));
+        if !reads(Resource::Agent) && !reads(Resource::Node) {
+            node.meta.clear();
+        }
+        Self { node, cluster }
+    }
 }
 
 impl Local {

@@ -308,7 +308,7 @@ pub(super) fn remove_peer(request: &Request) -> Checked<Call> {
     Ok(Call::Remove { rights, server, command: None })
 }
 
-/// Describes the local agent. The response contains nothing that requires a permission.
+/// Describes the local agent.
 pub(super) fn own(request: &Request) -> Checked<Local> {
     let settings = request.context.settings.clone();
     let describe = move |Description { node, cluster }: &Description| {

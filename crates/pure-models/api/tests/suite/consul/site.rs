@@ -217,7 +217,7 @@ impl Site {
             Local::Update { id, outcome } => _ = agent.update(&id, outcome, &permit, now)?,
             Local::View(view) => return Ok((view.render)(&agent.view(&permit, &view.wanted))),
             Local::Describe(render) => {
-                return Ok(render(&Description { node: agent.node().clone(), cluster: None }));
+                return Ok(render(&Description::new(agent.node().clone(), None, Some(&permit))));
             }
             Local::Control(_) => panic!("only a process serves this"),
         }

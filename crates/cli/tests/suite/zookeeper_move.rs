@@ -385,6 +385,18 @@ fn files_stay_while_the_fence_of_release_0_1_cannot_be_replaced() {
 }
 
 #[test]
+fn the_node_refuses_to_start_while_imported_files_cannot_be_fenced() {
+    let machine = Machine::new("zookeeper-unfenced");
+    machine.run(IMPORT);
+    // This obstacle simulates a directory that is read-only.
+    machine.write("logs/version-2/.fence.new/obstacle", "");
+    machine.rejects(&machine.flags("server --zookeeper-config zoo.cfg"), "failed to fence");
+    machine.remove_all("logs/version-2/.fence.new");
+    drop(machine.start());
+    machine.assert_moved();
+}
+
+#[test]
 fn files_that_cannot_leave_version_2_move_into_a_subdirectory() {
     let machine = Machine::new("zookeeper-inside");
     machine.run(IMPORT);

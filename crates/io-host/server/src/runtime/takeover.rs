@@ -28,10 +28,16 @@ pub(crate) fn check(config: &ServerConfig) -> Result<(), ServerError> {
 /// open, which must not be fenced.
 pub(crate) fn begin(config: &ServerConfig) -> Result<(), ServerError> {
     check_all(config, Directories::reject_running)?;
-    if let Some(Err(why)) = own_directories(config).map(|it| it.fence()) {
-        warn!(%why, "failed to fence ZooKeeper; if it is started here, it will not have this member's \
-             writes");
+    let Some(own) = own_directories(config) else { return Ok(()) };
+    let Err(why) = own.fence() else { return Ok(()) };
+    if !own.is_fenced() && own.has_data().unwrap_or(true) {
+        return Err(ServerError::ZooKeeper(format!(
+            "failed to fence ZooKeeper, so it could be started again with outdated data: {why}\n  \
+             try: let this user write to {}, or move the files there away",
+            own.names()
+        )));
     }
+    warn!(%why, "failed to fence ZooKeeper; if it is started here, it will not have this member's writes");
     Ok(())
 }
 

@@ -201,10 +201,14 @@ pub fn check_exchange(data_dir: &Path) -> io::Result<()> {
     if below.any(Path::is_symlink) || Mount::of(&files) != Mount::of(data_dir) {
         return Err(io::Error::other(format!("{FILES} is behind a symlink or a mount point")));
     }
+    probe_exchange(data_dir, swap)
+}
+
+fn probe_exchange(data_dir: &Path, swap: fn(&Path, &Path) -> io::Result<()>) -> io::Result<()> {
     let probes = [".exchange-1", ".exchange-2"].map(|it| data_dir.join(it));
     let [one, other] = &probes;
     let outcome = probes.iter().try_for_each(|it| create(it)).and_then(|()| {
-        renameat_with(CWD, one, CWD, other, RenameFlags::EXCHANGE).map_err(|why| {
+        swap(one, other).map_err(|why| {
             io::Error::other(format!("the file system cannot swap directories atomically: {why}"))
         })
     });
@@ -216,6 +220,26 @@ pub fn check_exchange(data_dir: &Path) -> io::Result<()> {
 
 /// Atomically swaps the `member` subdirectories of two data directories.
 pub fn exchange(one: &Path, other: &Path) -> io::Result<()> {
-    renameat_with(CWD, one.join(MEMBER), CWD, other.join(MEMBER), RenameFlags::EXCHANGE)?;
+    swap(&one.join(MEMBER), &other.join(MEMBER))?;
     [one, other].iter().try_for_each(|it| fs::File::open(it)?.sync_all())
+}
+
+fn swap(one: &Path, other: &Path) -> io::Result<()> {
+    Ok(renameat_with(CWD, one, CWD, other, RenameFlags::EXCHANGE)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_system_that_cannot_swap_directories_is_reported_and_left_unchanged() {
+        let path = std::env::temp_dir().join(format!("trimaran-swap-{}", std::process::id()));
+        create(&path).unwrap();
+        let unsupported = |_: &Path, _: &Path| Err(rustix::io::Errno::INVAL.into());
+        let error = probe_exchange(&path, unsupported).unwrap_err();
+        assert!(error.to_string().contains("cannot swap directories"), "{error}");
+        probe_exchange(&path, swap).unwrap();
+        fs::remove_dir(&path).expect("the directory is empty");
+    }
 }

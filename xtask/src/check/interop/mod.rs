@@ -51,9 +51,12 @@ pub(crate) fn program(name: &str, flags: &[&str]) -> Result {
         .into());
     }
     let trimaran = trimaran()?;
-    shell::execute(
-        shell::command(&format!("python3 -B interop/programs/{name}.py")).arg(trimaran).args(flags),
-    )
+    let mut script = shell::command(&format!("python3 -B interop/programs/{name}.py"));
+    // The servers inherit the environment, and reject variables that are only meant for tests.
+    for variable in ["TRIMARAN_PROGRAM", "TRIMARAN_ETCD", crate::test_binaries::FULL_SIZE.0] {
+        script.env_remove(variable);
+    }
+    shell::execute(script.arg(trimaran).args(flags))
 }
 
 pub(crate) fn clients() -> Result {

@@ -1,18 +1,20 @@
 //! Tests `recover quorum` on directories whose logs are damaged, quarantined, outdated or from
 //! another directory.
 
-use crate::harness::{Cluster, plain, revision};
+use crate::harness::{Cluster, options, plain, revision};
 use crate::keyspaces::{all_is_there, create, is_done, put, rescued, wanted};
 use crate::scaling::{metadata, wait};
-use base::Index;
 use base::codec::Codec;
+use base::{GroupId, Index};
 use journal::disk::{Disk, DiskOp};
 use journal::memory::MemoryDisk;
 use metadata::keyspace::KeyspaceChange;
 use metadata::rebuild::{CancelReason, RebuildKind, RebuildPlan, RebuildUpdate};
 use metadata::state::change::Change;
+use model::Version;
 use model::machine::rebuild::{RebuildAction, RebuildStep, ShardPhase};
 use node::event::{Body, Response};
+use node::lane::boot::{BootOptions, Supported};
 use recovery::rescue::{self, CopySummary, RescueError, RescuePlan, Survivor};
 use std::time::Duration;
 
@@ -341,11 +343,9 @@ fn a_rescue_reports_a_shard_as_lost_if_its_initial_copy_is_damaged() {
     assert_eq!(rescued(&mut cluster, &[0]).1.len(), 1);
 }
 
-/// Regression test: the report said that no directory had a usable copy, although the member that
-/// had missed the resharding still had all keys.
-#[test]
-fn a_rescue_falls_back_on_a_directory_that_has_the_old_shards_of_a_lost_keyspace() {
-    let mut cluster = Cluster::new();
+/// Reshards a keyspace, and plans a rescue from one directory that only has the old shards and one
+/// whose old and new shards are both damaged.
+fn plan_with_a_directory_that_missed_the_resharding(mut cluster: Cluster) -> RescuePlan {
     begin_resharding(&mut cluster, &["customer-0/name".into()]);
     let outdated = look(&cluster.disks[0]);
     cluster.run(|it| !metadata(it).rebuilds().newest().unwrap().is_running());
@@ -354,8 +354,39 @@ fn a_rescue_falls_back_on_a_directory_that_has_the_old_shards_of_a_lost_keyspace
     for _ in 0..2 {
         damage_record(&mut cluster.disks[0], b"customer-0/name");
     }
-    let plan = rescue::choose(&[outdated, look(&cluster.disks[0])]).unwrap();
+    rescue::choose(&[outdated, look(&cluster.disks[0])]).unwrap()
+}
+
+#[test]
+fn a_rescue_falls_back_on_a_directory_that_has_the_old_shards_of_a_lost_keyspace() {
+    let plan = plan_with_a_directory_that_missed_the_resharding(Cluster::new());
     let orders = Vec::from_iter(plan.shards.iter().filter(|it| it.keyspace == "orders"));
     assert_eq!(orders.len(), 2);
     assert!(orders.iter().all(|it| it.is_replaced && it.held.is_some()), "{orders:?}");
+}
+
+/// Version 3 does not record which shards a rebuild has replaced.
+#[test]
+fn a_rescue_of_version_3_points_out_a_directory_that_has_the_old_shards() {
+    const V3: Supported = Supported { oldest: Version::V2, newest: Version::V3 };
+    let cluster =
+        Cluster::started(|name, seed| BootOptions { supported: V3, ..options(name, seed) });
+    let plan = plan_with_a_directory_that_missed_the_resharding(cluster);
+    assert_eq!(plan.older_copies, [("orders".to_owned(), "a".to_owned())]);
+}
+
+#[test]
+fn a_replica_that_has_no_entry_is_not_reported_as_kept() {
+    let mut cluster = cluster_with([]);
+    let change = KeyspaceChange::Create(wanted(1, None));
+    cluster.submit(0, plain(Body::ChangeKeyspaces(change)));
+    let has_shard =
+        |disk: &MemoryDisk| disk.groups_with_checkpoints().last() > Some(&GroupId::DEFAULT);
+    cluster.run(|it| has_shard(&it.disks[0]));
+    cluster.cut = Some(0);
+    wait(&mut cluster, Duration::from_secs(2));
+    assert!(is_done(&cluster.execute(1, put("key"))));
+    cluster.kill(0);
+    let orders = plan(&cluster.disks[..1]).shards.remove(1);
+    assert_eq!(orders.held, None);
 }

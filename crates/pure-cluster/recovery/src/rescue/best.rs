@@ -87,14 +87,11 @@ fn report(best: &BestCopies, survivors: &[Survivor]) -> Result<RescuePlan, Rescu
         let is_outdated = held.as_ref().is_some_and(|held| {
             !metadata.members().all().any(|it| is_named(it, &held.node) && is_current(it))
         });
-        // A standby that was never a voter has an empty replica of `default`, which does not count
-        // as a copy.
-        let held = held.filter(|it| !is_outdated || it.index > Index::ZERO);
         Chosen {
             keyspace: keyspace.into(),
             shard,
             group,
-            is_outdated: is_outdated && held.is_some(),
+            is_outdated,
             is_replaced: is_replaced && held.is_some(),
             held,
         }
@@ -178,9 +175,8 @@ impl BestCopies {
     /// Returns the summary of a group's copy, if that copy is usable.
     fn held(&self, group: GroupId) -> Option<&CopySummary> {
         let has_state = self.groups.get(&group).is_some_and(GroupCopy::has_state);
-        // If there is no checkpoint and the start of the log is lost, nothing can be recovered.
-        let is_usable = |it: &&CopySummary| it.index > Index::ZERO || it.lost_entries == 0;
-        self.summaries.get(&group).filter(|_| has_state).filter(is_usable)
+        // A replica without any entry says nothing about what the group contained.
+        self.summaries.get(&group).filter(|it| has_state && it.index > Index::ZERO)
     }
 
     /// Returns to the shards that a rebuild has replaced, if they are complete and the current ones

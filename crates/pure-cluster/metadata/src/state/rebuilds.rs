@@ -75,9 +75,9 @@ impl Rebuilds {
         self.replaced.newest_first()
     }
 
-    /// Returns the keyspace whose replaced shards must be kept, because no quorum has checkpoints of
+    /// Returns each keyspace whose replaced shards must be kept, because no quorum has checkpoints of
     /// its new shards yet, and the nodes that have.
-    pub fn unreleased(&self) -> Option<(KeyspaceId, &[NodeId])> {
+    pub fn unreleased(&self) -> impl Iterator<Item = (KeyspaceId, &[NodeId])> {
         self.replaced.unreleased()
     }
 

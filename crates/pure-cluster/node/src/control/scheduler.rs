@@ -90,7 +90,7 @@ impl JobScheduler {
         {
             start_maintenance(host, now, ops, out);
         }
-        forget_unaffordable_milestones(host);
+        defer_unaffordable_milestones(host);
         self.checkpoint_wanted |= (host.groups.touched()).any(|it| {
             it.checkpoints.is_due(it.machine())
                 || it.checkpoints.stored.is_missing_fallback()
@@ -370,8 +370,8 @@ fn awaits_milestone_checkpoint(replica: &Replica) -> bool {
     replica.checkpoints.stored.has_unsaved_milestone() && replica.checkpoints.is_idle()
 }
 
-/// Gives up on the checkpoints for milestones if they would fill the disk.
-fn forget_unaffordable_milestones(host: &mut ReplicaHost) {
+/// Postpones the checkpoints for milestones if they would fill the disk.
+fn defer_unaffordable_milestones(host: &mut ReplicaHost) {
     let space = &host.disk.space;
     let is_unaffordable = |it: &&Replica| {
         let bytes = || checkpoint_bytes(it) + it.checkpoints.stored.since();
@@ -381,7 +381,7 @@ fn forget_unaffordable_milestones(host: &mut ReplicaHost) {
     let groups = host.groups.touched().filter(is_unaffordable).map(|it| it.log.sender.group);
     for group in Vec::from_iter(groups) {
         if let Some(replica) = host.groups.get_mut(group) {
-            replica.checkpoints.stored.forget_milestone();
+            replica.checkpoints.stored.defer_milestone();
         }
     }
 }

@@ -610,11 +610,10 @@ impl ShardReconciler {
     }
 }
 
-/// Returns true if this node has checkpoints of all of a keyspace's shards that it is to hold, or has
-/// no space for them.
+/// Returns true if this node has checkpoints of all of a keyspace's shards that it is to hold.
 pub(super) fn has_stored(host: &ReplicaHost, keyspace: &Keyspace) -> bool {
     let is_stored =
-        |it: &Replica| host.groups.is_filled(it) && !it.checkpoints.stored.has_unsaved_milestone();
+        |it: &Replica| host.groups.is_filled(it) && it.checkpoints.stored.has_milestone();
     let mut own = keyspace.shards.iter().filter(|it| it.since(host.own.me).is_some());
     own.all(|shard| host.groups.get(shard.group).is_some_and(is_stored))
 }
@@ -625,8 +624,9 @@ fn may_delete_replaced_shards(host: &ReplicaHost, id: KeyspaceId) -> bool {
     let Some(keyspace) = host.groups.keyspace(id) else { return true };
     let space = &host.disk.space;
     let is_released = host.groups.get(GroupId::METADATA).is_some_and(|it| {
-        let unreleased = it.machine().metadata().and_then(|it| it.rebuilds().unreleased());
-        unreleased.is_none_or(|(it, _)| it != id) && !it.checkpoints.stored.has_unsaved_milestone()
+        let rebuilds = it.machine().metadata().map(|it| it.rebuilds());
+        rebuilds.is_none_or(|it| it.unreleased().all(|(it, _)| it != id))
+            && !it.checkpoints.stored.has_unsaved_milestone()
     });
     space.is_full()
         || keyspace.shards.iter().any(|it| space.account.has_rejected(it.group))

@@ -56,6 +56,8 @@ pub(crate) struct StoredCheckpoints {
     /// that follow it, such as the creation of a keyspace. It gets a checkpoint right away, so that
     /// it does not depend on a single log record.
     milestone: Index,
+    /// True if the milestone is left to the next regular checkpoint, for lack of space.
+    is_milestone_deferred: bool,
     /// The checkpoint in progress. There is at most one, because a second job would delete the
     /// first job's files as leftovers (I221).
     writing: Option<CheckpointInProgress>,
@@ -108,19 +110,29 @@ impl StoredCheckpoints {
     /// Records that the state at `index` includes a milestone.
     pub(crate) fn on_milestone(&mut self, index: Index) {
         self.milestone = base::mutant!(MilestoneNotCheckpointed, index, Index::ZERO);
+        self.is_milestone_deferred = false;
     }
 
     /// Leaves the milestone to the next regular checkpoint.
-    pub(crate) const fn forget_milestone(&mut self) {
-        self.milestone = Index::ZERO;
+    pub(crate) const fn defer_milestone(&mut self) {
+        self.is_milestone_deferred = true;
     }
 
-    /// Returns true if a milestone up to `index` may not be in a checkpoint yet.
+    /// Returns true if the latest milestone is in a checkpoint.
+    pub(crate) fn has_milestone(&self) -> bool {
+        self.covers(self.milestone)
+    }
+
+    fn covers(&self, index: Index) -> bool {
+        self.newest.as_ref().map_or(Index::ZERO, |it| it.contents.index) >= index
+    }
+
+    /// Returns true if a milestone up to `index` may be waiting for its own checkpoint.
     pub(crate) fn has_unsaved_milestone_up_to(&self, index: Index) -> bool {
-        self.newest.as_ref().map_or(Index::ZERO, |it| it.contents.index) < self.milestone.min(index)
+        !self.is_milestone_deferred && !self.covers(self.milestone.min(index))
     }
 
-    /// Returns true if the latest milestone is not in a checkpoint yet.
+    /// Returns true if the latest milestone is waiting for its own checkpoint.
     pub(crate) fn has_unsaved_milestone(&self) -> bool {
         self.has_unsaved_milestone_up_to(self.milestone)
     }

@@ -20,16 +20,18 @@ pub(in crate::state) const REPLACED_MAX: usize = 256;
 pub(in crate::state) struct Replaced {
     /// Oldest first.
     all: Vec<ReplacedShards>,
-    /// The nodes that have checkpoints of the shards that replace the last entry of `all`, or `None`
-    /// once they include a quorum of each shard.
-    stored_by: Option<Vec<NodeId>>,
 }
 
-base::record!(Replaced { all: List<Usual, REPLACED_MAX>, stored_by });
+base::record!(Replaced { all: List<Usual, REPLACED_MAX> });
 
 impl Replaced {
     /// Records that the current shards of a keyspace are being replaced.
     pub(in crate::state) fn add(&mut self, keyspace: &Keyspace, were_filled: bool) {
+        // All of a keyspace's earlier shards wait for its newest ones.
+        self.all
+            .iter_mut()
+            .filter(|it| it.keyspace == keyspace.id)
+            .for_each(|it| it.stored_by = None);
         self.all.push(ReplacedShards {
             keyspace: keyspace.id,
             first_group: keyspace.group(0).unwrap_or_default(),
@@ -37,37 +39,34 @@ impl Replaced {
             partition: keyspace.partition,
             protocol: keyspace.protocol,
             were_filled,
+            stored_by: Some(Vec::new()),
         });
         self.all.drain(..self.all.len().saturating_sub(REPLACED_MAX));
-        self.stored_by = Some(Vec::new());
     }
 
     pub(in crate::state) fn newest_first(&self) -> impl Iterator<Item = &ReplacedShards> {
         self.all.iter().rev()
     }
 
-    pub(in crate::state) fn unreleased(&self) -> Option<(KeyspaceId, &[NodeId])> {
-        Some((self.all.last()?.keyspace, self.stored_by.as_deref()?))
+    pub(in crate::state) fn unreleased(&self) -> impl Iterator<Item = (KeyspaceId, &[NodeId])> {
+        self.all.iter().filter_map(|it| Some((it.keyspace, it.stored_by.as_deref()?)))
     }
 
     /// Records that `node` has checkpoints of its replicas of the keyspace's current shards.
     pub(in crate::state) fn on_stored(&mut self, keyspace: &Keyspace, node: NodeId) {
-        let is_awaited = self.unreleased().is_some_and(|(id, _)| id == keyspace.id);
-        let Some(stored_by) = self.stored_by.as_mut().filter(|_| is_awaited) else { return };
+        let Some(old) = self.all.iter_mut().rfind(|it| it.keyspace == keyspace.id) else { return };
+        let Some(stored_by) = &mut old.stored_by else { return };
         let is_holder = |node: &NodeId| keyspace.shards.iter().any(|it| it.since(*node).is_some());
         stored_by.retain(|it| *it != node);
         stored_by.push(node);
         stored_by.retain(is_holder);
         if keyspace.shards.iter().all(|it| it.has_majority(|node| stored_by.contains(&node))) {
-            self.stored_by = None;
+            old.stored_by = None;
         }
     }
 
     /// Forgets the shards of a deleted keyspace.
     pub(in crate::state) fn forget(&mut self, keyspace: KeyspaceId) {
-        if self.unreleased().is_some_and(|(id, _)| id == keyspace) {
-            self.stored_by = None;
-        }
         self.all.retain(|it| it.keyspace != keyspace);
     }
 }
@@ -85,6 +84,9 @@ pub struct ReplacedShards {
     pub protocol: ProtocolKind,
     /// True if the shards were themselves filled by a rebuild.
     pub were_filled: bool,
+    /// The nodes that have checkpoints of the keyspace's current shards, or `None` once they include
+    /// a quorum of each shard.
+    stored_by: Option<Vec<NodeId>>,
 }
 
 /// The encoding of a [`Partition`] on its own.
@@ -97,7 +99,8 @@ base::record!(ReplacedShards {
     count,
     partition: PartitionRule,
     protocol,
-    were_filled: Flag
+    were_filled: Flag,
+    stored_by
 });
 
 impl ReplacedShards {
@@ -122,5 +125,45 @@ impl Keyspaces {
             Keyspace { partition: old.partition, protocol: old.protocol, shards, ..current };
         self.places.extend(places(&keyspace));
         self.all.insert(keyspace.id, keyspace);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::keyspace::{Holder, ServiceKind};
+    use base::Index;
+
+    fn keyspace(name: &str) -> Keyspace {
+        let holders = [1, 2, 3].map(|id| Holder { node: NodeId(id), since: Index(1) }).into();
+        Keyspace {
+            id: KeyspaceId::named(name),
+            name: name.into(),
+            partition: Partition::default(),
+            service: ServiceKind::Etcd,
+            protocol: ProtocolKind::Raft,
+            replicas: 3,
+            has_automatic_replicas: false,
+            quota: None,
+            shards: Vec::from([Shard { holders, ..Shard::default() }]),
+        }
+    }
+
+    #[test]
+    fn each_keyspace_keeps_its_old_shards_until_its_own_new_ones_are_stored() {
+        let [first, second] = ["first", "second"].map(keyspace);
+        let waiting = |it: &Replaced| Vec::from_iter(it.unreleased().map(|(id, _)| id));
+        let mut replaced = Replaced::default();
+        replaced.add(&first, false);
+        replaced.on_stored(&first, NodeId(1));
+        replaced.add(&first, true);
+        replaced.add(&second, false);
+        assert_eq!(waiting(&replaced), [first.id, second.id]);
+        replaced.on_stored(&second, NodeId(1));
+        replaced.on_stored(&second, NodeId(2));
+        replaced.on_stored(&first, NodeId(2));
+        assert_eq!(waiting(&replaced), [first.id], "node 1 only stored its previous shards");
+        replaced.on_stored(&first, NodeId(3));
+        assert_eq!(waiting(&replaced), []);
     }
 }

@@ -234,7 +234,7 @@ impl Planner {
         }
     }
 
-    /// Confirms that this node has checkpoints of its replicas of a rebuilt keyspace. The old shards
+    /// Confirms that this node has checkpoints of its replicas of rebuilt keyspaces. The old shards
     /// are deleted once enough nodes have confirmed.
     pub(super) fn confirm_checkpoints(
         &mut self,
@@ -242,16 +242,19 @@ impl Planner {
         steps: &mut Vec<PlannerStep>,
     ) {
         let node = view.host.own.me;
-        let Some((id, stored_by)) = view.metadata.rebuilds().unreleased() else { return };
-        let Some(keyspace) = view.keyspaces.get(id) else { return };
-        if let Some(first_group) = keyspace.group(0)
-            && self.placement.next_confirmation <= view.now
-            && !stored_by.contains(&node)
-            && keyspace.shards.iter().any(|it| it.since(node).is_some())
-            && has_stored(view.host, keyspace)
-        {
+        if view.now < self.placement.next_confirmation {
+            return;
+        }
+        let stored: Vec<Change> = { view.metadata.rebuilds().unreleased() }
+            .filter(|(_, stored_by)| !stored_by.contains(&node))
+            .filter_map(|(id, _)| view.keyspaces.get(id))
+            .filter(|keyspace| keyspace.shards.iter().any(|it| it.since(node).is_some()))
+            .filter(|keyspace| has_stored(view.host, keyspace))
+            .filter_map(|keyspace| Some(Change::Stored { node, first_group: keyspace.group(0)? }))
+            .collect();
+        if !stored.is_empty() {
             self.placement.next_confirmation = view.now + view.host.election_timeout();
-            steps.push(PlannerStep::Announce(Vec::from([Change::Stored { node, first_group }])));
+            steps.push(PlannerStep::Announce(stored));
         }
     }
 

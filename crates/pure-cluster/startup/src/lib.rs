@@ -77,13 +77,7 @@
 //!
 //! A node that joins votes only after its own incarnation is registered. The initial members of a
 //! new cluster have to vote before that, because registration needs a leader. They rely on the
-//! unanimous confirmation in step 3 instead.
-//!
-//! This leaves a window in which safety is not guaranteed. If an initial member loses its disk
-//! after its first vote but before its incarnation is committed, its peers may know of no earlier
-//! disk. It then votes again under the same ID, having forgotten its votes and acknowledgements.
-//! That can elect two leaders in one term, or lose a write that was acknowledged during the window.
-//! The window normally closes some tens of milliseconds after the cluster's first election.
+//! unanimous confirmation in step 3 instead, and each persists the others' incarnations first.
 //!
 //! For example, suppose that `n1`, `n2` and `n3` are listed as the initial members:
 //!

@@ -68,7 +68,7 @@ pub mod memory;
 pub mod recover;
 pub mod wal;
 
-pub use directory::{identity, keys, names, quarantine, survey};
+pub use directory::{identity, initial_disks, keys, names, quarantine, survey};
 pub use disk::view as disk_view;
 pub use format::{keyring, record, reserved, segment, slot};
 pub use recover::history;

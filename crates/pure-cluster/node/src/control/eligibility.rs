@@ -23,13 +23,26 @@
 //! bootstrapping, when there is no metadata yet. In that case, *all* other initial members must
 //! confirm that they know of no earlier incarnation.
 //!
-//! Limitation: a disk loss goes undetected if it happens in the first moments of a new cluster,
-//! before the incarnation has been committed.
+//! Those responses also reveal the peers' own incarnations, which the node persists before it votes
+//! ([`journal::initial_disks`]). A member can only vote for, or follow, a node that has done so. If it
+//! loses its disk before the metadata has recorded it, that node therefore still knows.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::BTreeMap;
 use base::{Incarnation, NodeId};
 use consensus::members::Members;
 use consensus::quorum::Voters;
+
+/// A peer's response to an incarnation query.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct IncarnationResponse {
+    pub(crate) from: NodeId,
+    /// The peer's own incarnation.
+    pub(crate) disk: Incarnation,
+    /// The incarnation from the query.
+    pub(crate) requested: Incarnation,
+    /// The incarnation that the peer has on record for this node.
+    pub(crate) known: Option<Incarnation>,
+}
 
 /// Whether a node may vote.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -40,8 +53,8 @@ pub(crate) enum Eligibility {
     Querying {
         /// The current incarnation of its disk.
         incarnation: Incarnation,
-        /// The peers that have confirmed that they know of no earlier incarnation.
-        heard: BTreeSet<NodeId>,
+        /// The peers that have confirmed that they know of no earlier incarnation, each with its own.
+        heard: BTreeMap<NodeId, Incarnation>,
     },
     /// The node is eligible, and that result is being persisted.
     Proven,
@@ -52,7 +65,7 @@ pub(crate) enum Eligibility {
 impl Eligibility {
     /// Returns the initial state for a node with a new disk.
     pub(crate) const fn non_voting(incarnation: Incarnation) -> Self {
-        Self::Querying { incarnation, heard: BTreeSet::new() }
+        Self::Querying { incarnation, heard: BTreeMap::new() }
     }
 
     /// Returns true unless the node has been cleared to vote.
@@ -62,18 +75,17 @@ impl Eligibility {
 
     /// Returns true if the node is still waiting for a response from this peer.
     pub(crate) fn awaits_response_from(&self, peer: NodeId) -> bool {
-        matches!(self, Self::Querying { heard, .. } if !heard.contains(&peer))
+        matches!(self, Self::Querying { heard, .. } if !heard.contains_key(&peer))
     }
 
-    /// Handles a peer's response. `requested` is the incarnation from the query, and `known` is the
-    /// one that the peer has on record. Returns true if the response shows that this node has lost
-    /// a disk.
-    pub(crate) fn on_response(
-        &mut self,
-        from: NodeId,
-        requested: Incarnation,
-        known: Option<Incarnation>,
-    ) -> bool {
+    /// Returns the incarnations of the peers that have responded to the current query.
+    pub(crate) fn disks_heard(&self) -> BTreeMap<NodeId, Incarnation> {
+        if let Self::Querying { heard, .. } = self { heard.clone() } else { BTreeMap::new() }
+    }
+
+    /// Handles a peer's response. Returns true if it shows that this node has lost a disk.
+    pub(crate) fn on_response(&mut self, response: IncarnationResponse) -> bool {
+        let IncarnationResponse { from, disk, requested, known } = response;
         let Self::Querying { incarnation, heard } = self else { return false };
         if requested != *incarnation {
             return false;
@@ -83,7 +95,7 @@ impl Eligibility {
             base::sometimes!(DiskLost);
             *self = Self::Wiped;
         } else {
-            heard.insert(from);
+            heard.insert(from, disk);
         }
         lost
     }
@@ -92,14 +104,14 @@ impl Eligibility {
     /// the configuration of the metadata group, and the result is false as long as it is unknown.
     pub(crate) fn is_uncontested(&self, members: &Members) -> bool {
         let Self::Querying { heard, .. } = self else { return false };
-        !members.voters().is_empty() && members.blocks_quorum(|id| heard.contains(&id))
+        !members.voters().is_empty() && members.blocks_quorum(|id| heard.contains_key(&id))
     }
 
     /// Returns true if this node may bootstrap the cluster: it is an initial member, and no other
     /// initial member knows of an earlier incarnation.
     pub(crate) fn may_bootstrap(&self, me: NodeId, initial_members: &Voters) -> bool {
         let Self::Querying { heard, .. } = self else { return false };
-        let is_unanimous = initial_members.ids().all(|id| id == me || heard.contains(&id));
+        let is_unanimous = initial_members.ids().all(|id| id == me || heard.contains_key(&id));
         initial_members.contains(me) && base::mutant!(EmptyMembersFoundAgain, is_unanimous, true)
     }
 
@@ -127,6 +139,14 @@ mod tests {
 
     const INCARNATION: Incarnation = Incarnation(5);
 
+    fn response(
+        from: u64,
+        requested: Incarnation,
+        known: Option<Incarnation>,
+    ) -> IncarnationResponse {
+        IncarnationResponse { from: NodeId(from), disk: Incarnation(from), requested, known }
+    }
+
     fn of(count: u64) -> Members {
         Members::new(Voters::majority((1..=count).map(NodeId)))
     }
@@ -134,7 +154,7 @@ mod tests {
     #[test]
     fn in_a_two_node_cluster_one_peer_response_proves_eligibility() {
         let mut eligibility = Eligibility::non_voting(INCARNATION);
-        assert!(!eligibility.on_response(NodeId(1), INCARNATION, None));
+        assert!(!eligibility.on_response(response(1, INCARNATION, None)));
         assert!(!eligibility.is_uncontested(&of(0)), "the voters are not known yet");
         assert!(eligibility.is_uncontested(&of(2)) && eligibility.conclude(None));
     }
@@ -145,7 +165,7 @@ mod tests {
             [(INCARNATION, Eligibility::Proven), (Incarnation(6), Eligibility::Wiped)]
         {
             let mut eligibility = Eligibility::non_voting(own);
-            eligibility.on_response(NodeId(1), own, None);
+            eligibility.on_response(response(1, own, None));
             assert!(eligibility.is_uncontested(&of(2)));
             eligibility.conclude(Some(INCARNATION));
             assert_eq!(eligibility, expected);
@@ -156,7 +176,7 @@ mod tests {
     fn in_a_three_node_cluster_both_peers_must_confirm_eligibility() {
         let mut eligibility = Eligibility::non_voting(INCARNATION);
         let respond = |eligibility: &mut Eligibility, from, incarnation, known| {
-            assert!(!eligibility.on_response(NodeId(from), incarnation, known));
+            assert!(!eligibility.on_response(response(from, incarnation, known)));
             eligibility.is_uncontested(&of(3))
         };
         assert!(!respond(&mut eligibility, 1, INCARNATION, None));
@@ -182,9 +202,9 @@ mod tests {
     #[test]
     fn a_node_stays_non_voting_once_a_peer_reports_another_incarnation() {
         let mut eligibility = Eligibility::non_voting(INCARNATION);
-        assert!(eligibility.on_response(NodeId(1), INCARNATION, Some(Incarnation(4))));
+        assert!(eligibility.on_response(response(1, INCARNATION, Some(Incarnation(4)))));
         for from in [1, 2] {
-            assert!(!eligibility.on_response(NodeId(from), INCARNATION, None));
+            assert!(!eligibility.on_response(response(from, INCARNATION, None)));
         }
         assert!(!eligibility.is_uncontested(&of(3)));
         assert_eq!(eligibility, Eligibility::Wiped);

@@ -51,6 +51,7 @@ use base::GroupId;
 use bytes::Bytes;
 use journal::checkpoint::{self as kept, Contents, Slot};
 use journal::disk::{DiskDone, DiskError, DiskOp};
+use journal::initial_disks::{self, InitialDisks};
 use journal::keyring::DataKey;
 use journal::record::Owner;
 use journal::survey::Survey;
@@ -86,8 +87,8 @@ pub(crate) enum JobKind {
     Save(Save),
     /// Builds a state from fetched chunks.
     Install(Box<Install>),
-    /// Removes the non-voting marker file.
-    RegainVote(Option<DiskOp>),
+    /// Removes the non-voting marker file, after recording any initial disks.
+    RegainVote(VecDeque<DiskOp>),
     /// Writes a marker file.
     Mark(Option<DiskOp>),
     /// Finishes a repair by deleting the quarantined log and the repair marker.
@@ -150,7 +151,7 @@ impl Job {
             return None;
         }
         match &mut self.kind {
-            JobKind::Maintenance(ops) => ops.pop_front(),
+            JobKind::Maintenance(ops) | JobKind::RegainVote(ops) => ops.pop_front(),
             JobKind::Checkpoint(job) => job.next(),
             JobKind::Verify(job) => job.next(),
             JobKind::Load(job) => job.next(),
@@ -159,10 +160,7 @@ impl Job {
             JobKind::ChunkSearch(job) => job.next(),
             JobKind::Save(job) => job.next(),
             JobKind::Install(job) => job.next(),
-            JobKind::Create(_, op)
-            | JobKind::RegainVote(op)
-            | JobKind::Mark(op)
-            | JobKind::StoreKeys(op) => op.take(),
+            JobKind::Create(_, op) | JobKind::Mark(op) | JobKind::StoreKeys(op) => op.take(),
             JobKind::Survey(job) => job.next_op(),
             JobKind::Measure(job) => job.next(),
             JobKind::RepairFinished(None) => Some(DiskOp::LIST),
@@ -263,8 +261,10 @@ impl JobKind {
         Self::Create(all.into_iter().map(stored).collect(), Some(op))
     }
 
-    pub(crate) fn regain_vote() -> Self {
-        Self::RegainVote(Some(DiskOp::remove(identity::NON_VOTING_FILE)))
+    pub(crate) fn regain_vote(initial: &InitialDisks) -> Self {
+        let record = (!initial.is_empty()).then(|| initial_disks::store(initial));
+        let unmark = DiskOp::remove(identity::NON_VOTING_FILE);
+        Self::RegainVote(record.into_iter().chain([unmark]).collect())
     }
 
     pub(crate) fn drop_state(machine: GroupMachine) -> Self {

@@ -1,6 +1,7 @@
 //! Decodes frames from peers, and dispatches each message to a lane component or a replica.
 
 use super::Lane;
+use crate::control::eligibility::IncarnationResponse;
 use crate::control::failure_detector::on_liveness_query;
 use crate::control::membership::is_excluded_from_default;
 use crate::control::membership::trust::{of_announced, trust_in};
@@ -161,7 +162,8 @@ impl Lane {
                 control.repair.on_incarnation_query(host, from, incarnation)
             }
             PeerMessage::IncarnationResponse { requested, known } => {
-                control.repair.on_incarnation_response(host, now, from, requested, known, out)
+                let response = IncarnationResponse { from, disk: incarnation, requested, known };
+                control.repair.on_incarnation_response(host, now, response, out)
             }
             PeerMessage::ReplacementRequest => {
                 control.replacements.on_request(host, now, from, incarnation, out)

@@ -331,3 +331,23 @@ fn a_log_with_records_is_kept_if_its_identity_file_is_lost() {
         assert!(boot(&mut disk, &other, cluster.now).is_err());
     }
 }
+
+/// A member may have voted before any log contains its incarnation, and its peers may have restarted
+/// since.
+#[test]
+fn a_disk_that_is_lost_before_the_first_election_ends_is_noticed() {
+    for restarts in [false, true] {
+        let mut cluster = Cluster::new();
+        cluster.run(|it| (0..3).all(|at| lane(it, at).may_vote()));
+        let old = id(&cluster, 2);
+        assert!((0..3).all(|at| lane(&cluster, at).incarnation(old).is_none()));
+        empty(&mut cluster, 2);
+        for at in (0..2).filter(|_| restarts) {
+            cluster.kill(at);
+            cluster.start(at);
+        }
+        cluster.start(2);
+        cluster.run(|it| is_ready(it, 2));
+        assert_ne!(id(&cluster, 2), old);
+    }
+}

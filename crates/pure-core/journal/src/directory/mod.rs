@@ -4,6 +4,7 @@
 //! May use `disk`, `format`, `wal` and `checkpoint`.
 
 pub mod identity;
+pub mod initial_disks;
 pub mod keys;
 pub mod names;
 pub mod quarantine;

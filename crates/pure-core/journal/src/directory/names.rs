@@ -2,7 +2,7 @@
 //! other file.
 
 use crate::checkpoint;
-use crate::directory::{identity, quarantine};
+use crate::directory::{identity, initial_disks, quarantine};
 use crate::disk::{Disk, DiskError, DiskOp, RESERVE_FILE};
 use crate::format::keyring;
 
@@ -24,7 +24,7 @@ pub fn is_own(name: &str) -> bool {
     IDENTITY_FILES.contains(&name)
         || [quarantine::MARK_FILE, quarantine::DIVERGED_FILE, BOOTSTRAPPED_FILE, IMPORTED_FILE]
             .contains(&name)
-        || name == RESERVE_FILE
+        || [RESERVE_FILE, initial_disks::FILE].contains(&name)
         || has_data(name)
 }
 

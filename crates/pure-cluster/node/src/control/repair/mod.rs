@@ -24,7 +24,7 @@
 pub(super) mod discard;
 
 use super::shards::ShardReconciler;
-use crate::control::eligibility::Eligibility;
+use crate::control::eligibility::{Eligibility, IncarnationResponse};
 use crate::event::{Action, Halt, Joining, Member, Note, ReplacementObstacle};
 use crate::host::ReplicaHost;
 use crate::host::groups::Groups;
@@ -41,6 +41,7 @@ use alloc::vec::Vec;
 use base::{GroupId, Incarnation, Lsn, NodeId, Time};
 use consensus::contract::Input;
 use journal::disk::DiskOp;
+use journal::initial_disks::InitialDisks;
 use journal::quarantine;
 use metadata::member::Role;
 use metadata::state::change::Change;
@@ -49,6 +50,8 @@ use metadata::state::change::Change;
 #[derive(Debug)]
 pub(crate) struct Repair {
     eligibility: Eligibility,
+    /// The disks of the other initial members, if this node bootstrapped the cluster.
+    initial_disks: InitialDisks,
     /// The reason that the metadata leader last gave for not replacing this node. Only set after a
     /// disk loss (I244).
     obstacle: Option<ReplacementObstacle>,
@@ -79,12 +82,14 @@ impl Repair {
     /// Creates the repair state. `damage` and `divergence` are the contents of the marker files.
     pub(crate) fn new(
         eligibility: Eligibility,
+        initial_disks: InitialDisks,
         damage: Option<String>,
         divergence: Option<String>,
     ) -> Self {
         let damage = damage.map(|what| (what, RepairStage::CatchingUp));
         Self {
             eligibility,
+            initial_disks,
             obstacle: None,
             damage,
             divergence,
@@ -304,6 +309,7 @@ impl Repair {
                 _ => None,
             })
         });
+        let known = known.or_else(|| self.initial_disks.get(&from).copied());
         host.net.send(from, PeerMessage::IncarnationResponse { requested, known });
     }
 
@@ -312,12 +318,10 @@ impl Repair {
         &mut self,
         host: &mut ReplicaHost,
         now: Time,
-        from: NodeId,
-        requested: Incarnation,
-        known: Option<Incarnation>,
+        response: IncarnationResponse,
         out: &mut Vec<Action>,
     ) {
-        if self.eligibility.on_response(from, requested, known) {
+        if self.eligibility.on_response(response) {
             return out.push(Action::Note(Note::NonVoting));
         }
         self.conclude_eligibility(host, now, out);
@@ -337,12 +341,15 @@ impl Repair {
         let bootstraps = !host.start_status.knows_of_cluster
             && !host.start_status.is_listening
             && self.eligibility.may_bootstrap(host.own.me, &host.own.bootstrap.voters);
+        if registered.is_none() && bootstraps {
+            self.initial_disks = self.eligibility.disks_heard();
+        }
         if registered.is_none() && !bootstraps {
             host.with_replica(now, out, GroupId::METADATA, Replica::register_disk);
         } else if self.eligibility.conclude(registered) {
             let is_own = registered.map_or(bootstraps, |it| it == host.own.owner.incarnation);
             base::invariant!(I161, base::mutant!(WipedMemberKeepsId, is_own, true));
-            out.push(Action::job(JobKind::regain_vote()));
+            out.push(Action::job(JobKind::regain_vote(&self.initial_disks)));
         } else {
             out.push(Action::Note(Note::NonVoting));
         }

@@ -303,7 +303,8 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     let divergence = journal::quarantine::diverged(disk).map_err(BootError::Disk)?;
     let eligibility =
         if non_voting { Eligibility::non_voting(owner.incarnation) } else { Eligibility::Voter };
-    let repair = Repair::new(eligibility, log.repairing.clone(), divergence);
+    let initial_disks = journal::initial_disks::load(disk).map_err(BootError::Disk)?;
+    let repair = Repair::new(eligibility, initial_disks, log.repairing.clone(), divergence);
     let mut lane = assemble(log, states, keys, repair, bootstrap, options, now)?;
     // Check the version before the lane runs, so that the directory stays unchanged for a release
     // that supports it.

@@ -30,13 +30,14 @@ pub(super) fn bootstrap(fleet: &mut Fleet<'_>) -> EpisodeResult {
         for _ in 0..fleet.prng.below(4) {
             disturb(fleet, &homes)?;
         }
-        // Losing a disk between the first vote and the disk's registration cannot be detected.
-        let has_votes = fleet.world.hosts.iter().any(|it| it.disk.votes());
+        // Nobody else remembers the disk of a sole initial member.
+        let is_forgotten =
+            initial_members == 1 && fleet.world.hosts.iter().any(|it| it.disk.votes());
         // The others may still bootstrap based on a response from the lost disk, and then need a
         // majority without it.
         let is_spare =
             initial_members != 2 && fleet.world.counts.losses == 0 && fleet.late_member.is_none();
-        if fleet.prng.chance(1, 4) && !has_votes && is_spare {
+        if fleet.prng.chance(1, 4) && !is_forgotten && is_spare {
             let node = any(fleet, &homes);
             wipe(fleet, node);
         }

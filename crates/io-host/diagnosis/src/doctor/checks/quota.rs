@@ -1,6 +1,6 @@
 //! Checks quota usage, history size and active alarms.
 
-use crate::cluster_status::DEFAULT;
+use crate::cluster_status::{ClusterStatus, DEFAULT};
 use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Finding, Found, Severity};
 use crate::memory::LowMemory;
@@ -83,6 +83,21 @@ fn is_like_default(keyspace: &Keyspace) -> bool {
     keyspace.shards.len() == 1 && !matches!(keyspace.name.as_str(), "zookeeper" | "consul")
 }
 
+/// Names the keyspace with the most data in the selected shards, as an addition to a hint. `default`
+/// needs no mention, because the other commands use it unless they are told otherwise.
+fn where_to_delete(status: &ClusterStatus, is_selected: impl Fn(u64, &Held) -> bool) -> String {
+    let stored =
+        |group| status.of(group).filter(|it| is_selected(group, it)).map_or(0, |it| it.stored);
+    let total = |it: &&Keyspace| it.shards.iter().map(|it| stored(it.group)).sum::<u64>();
+    match status.keyspaces.iter().max_by_key(total).filter(|it| total(it) > stored(DEFAULT)) {
+        Some(it) if it.shards.len() > 1 => {
+            format!(" (start with {}, and use `del --each-shard` for ranges)", it.name)
+        }
+        Some(it) => format!(" (start with {})", it.name),
+        None => String::new(),
+    }
+}
+
 /// Reports alarms in keyspaces other than `default`, and members that raised an alarm by reaching
 /// their memory limit.
 fn keyspace_alarms(cluster: &ClusterFacts) -> Vec<Finding> {
@@ -90,17 +105,9 @@ fn keyspace_alarms(cluster: &ClusterFacts) -> Vec<Finding> {
     let all = status.keyspaces.iter().flat_map(|it| status.shards_of(it));
     let members = all.chain(status.of(DEFAULT)).map(|held| held.out_of_memory);
     let members: BTreeSet<u64> = members.filter(|id| *id != 0).collect();
-    let stopped_bytes = |it: &Keyspace| -> u64 {
-        status.shards_of(it).filter(|held| held.out_of_memory != 0).map(|held| held.stored).sum()
-    };
-    // The other commands use `default` unless they are told otherwise, so it needs no mention.
-    let of_default =
-        status.of(DEFAULT).filter(|it| it.out_of_memory != 0).map_or(0, |it| it.stored);
-    let largest = status.keyspaces.iter().max_by_key(|it| stopped_bytes(it));
-    let largest = largest.filter(|it| stopped_bytes(it) > of_default);
-    let place = largest.map(|it| format!(" (start with {})", it.name)).unwrap_or_default();
     let out_of_memory = |id| {
         let name = cluster.name(id);
+        let place = where_to_delete(status, |_, held| held.out_of_memory == id);
         let hint = format!(
             "{}{place}, or restart {name} with more memory (and a higher --memory-limit, if set); \
              the alarm then clears automatically",
@@ -219,7 +226,11 @@ pub(super) fn memory(cluster: &ClusterFacts) -> Found {
             let impact =
                 "at the limit, some or all of its shards reject writes that need more space";
             let deletion = QuotaUsage::of(cluster).deletion();
-            let hint = format!("{deletion}, add a member, or restart {name} with more memory");
+            let shards = cluster.health.cluster_status.as_ref();
+            let place = shards.map(|it| where_to_delete(it, |group, _| it.holds(id, group)));
+            let place = place.unwrap_or_default();
+            let hint =
+                format!("{deletion}{place}, add a member, or restart {name} with more memory");
             findings.push(Severity::Warning.finding(low.to_string(), impact, hint));
             continue;
         }

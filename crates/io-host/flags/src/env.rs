@@ -19,7 +19,7 @@ pub trait Environment {
         false
     }
 
-    /// Returns the names of all variables that are set.
+    /// Returns the names of all variables that are set, including the empty ones.
     fn names(&self) -> Vec<String>;
 }
 
@@ -36,8 +36,7 @@ impl Environment for ProcessEnv {
     }
 
     fn names(&self) -> Vec<String> {
-        let set = std::env::vars_os().filter(|(_, value)| !value.is_empty());
-        set.filter_map(|(name, _)| name.into_string().ok()).collect()
+        std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()).collect()
     }
 }
 

@@ -94,6 +94,7 @@ impl Options {
         let join: Vec<String> = join.iter().map(|it| with_port(it, port)).collect();
         complete_tls(&mut args.tls, &config)?;
         let is_verified = config.tls.verify_outgoing == Some(true);
+        crate::sources::settings::variables::check_secrets(&ProcessEnv).check()?;
         if args.is_consul {
             variables::reject_unsupported(&ProcessEnv)?;
         }

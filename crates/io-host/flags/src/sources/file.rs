@@ -120,6 +120,11 @@ fn note_unknown(key: &str, nearest: Option<&str>, notices: &mut Notices) -> Resu
     if let Some(own) = nearest.filter(|it| Flag::named(it).is_none()) {
         return Err(format!("unknown key {key}; did you mean {own}?"));
     }
+    if table::is_about_a_secret(key) {
+        return Err(format!(
+            "unknown key {key}; use root-password-file or encryption-key-file, at the top level"
+        ));
+    }
     let hint =
         nearest.map_or_else(|| "remove the key".into(), |it| format!("use the key for --{it}"));
     let why = "unknown key, which etcd also ignores";

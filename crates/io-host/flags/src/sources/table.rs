@@ -84,6 +84,13 @@ pub(super) fn nearest<'a>(name: &str, flags: &[&'a str]) -> Option<&'a str> {
     flags.iter().copied().min_by_key(distance).filter(|it| distance(it) <= (it.len() / 4).min(2))
 }
 
+/// Returns true if the name of a setting mentions the root password or the master key. Ignoring such a
+/// setting would leave a cluster open or unencrypted.
+pub(crate) fn is_about_a_secret(name: &str) -> bool {
+    let name = name.to_lowercase().replace('_', "-");
+    name.contains("root-password") || name.contains("encryption-key")
+}
+
 const SECTIONS: [Section; 11] = [
     Section { heading: "Member options", flags: MEMBER },
     Section { heading: "Creating or joining a cluster", flags: MEMBERSHIP },

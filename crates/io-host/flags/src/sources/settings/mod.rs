@@ -267,6 +267,17 @@ impl<'a> Settings<'a> {
                 flag.note(&origin, &value, has_data, &mut notices);
             }
         }
+        for name in names.iter().filter(|it| table::is_about_a_secret(it)) {
+            let theirs = variable("ETCD_", name);
+            if self.environment.get(&theirs).is_some() && self.find(name).is_none() {
+                let why = "ETCD_ variables are ignored when --config-file is set";
+                notices.reject(
+                    theirs,
+                    why,
+                    &format!("rename it to {}", variable("TRIMARAN_", name)),
+                );
+            }
+        }
         notices.extend(variables::check(self.environment));
         notices
     }

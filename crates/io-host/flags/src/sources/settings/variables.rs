@@ -3,7 +3,8 @@
 //! A misspelled or invented `TRIMARAN_` variable is often meant to protect the server, so it is an
 //! error. Container images set many `ETCD_` variables of their own, so those are only reported.
 
-use crate::env::{Environment, OTHER_COMMANDS_OPTIONS, variable};
+use crate::env::{Environment, FixedEnv, OTHER_COMMANDS_OPTIONS, variable};
+use crate::program::Program;
 use crate::sources::args::ServerArgs;
 use crate::sources::table;
 use clap::CommandFactory;
@@ -27,10 +28,14 @@ pub(crate) fn check(environment: &dyn Environment) -> Notices {
         let as_flag = name.trim_start_matches(prefix).replace('_', "-").to_lowercase();
         let meant = table::nearest(&as_flag, &flags).map(|it| variable(prefix, it));
         let why = "this environment variable does not match any flag";
+        let protects = table::is_about_a_secret(&as_flag);
+        // As `etcd`, the server may be started by a script that uses the variable.
+        let is_strict = prefix == OWN_PREFIX || protects && Program::current() != Program::Etcd;
         match (prefix, meant) {
             (_, Some(meant)) if meant == name => {}
+            _ if !protects && environment.get(&name).is_none() => {}
             (OWN_PREFIX, _) if is_for_others(&name, environment) => {}
-            (OWN_PREFIX, meant) => {
+            (_, meant) if is_strict => {
                 let as_file = Some(format!("{as_flag}-file")).filter(|it| flags.contains(&&**it));
                 let hint = match (as_file, meant) {
                     (Some(flag), _) => {
@@ -42,10 +47,21 @@ pub(crate) fn check(environment: &dyn Environment) -> Notices {
                 notices.reject(name, why, &hint);
             }
             (_, Some(meant)) => notices.warn(name, why, &format!("rename it to {meant}")),
+            (_, None) if protects => {
+                notices.warn(name, why, "use --root-password-file or --encryption-key-file")
+            }
             (_, None) => notices.add(name, Treatment::Ignored("etcd also ignores this variable")),
         }
     }
     notices
+}
+
+/// Like [`check`], but only for the variables that are about a secret. An agent has other options than
+/// a server.
+pub(crate) fn check_secrets(environment: &dyn Environment) -> Notices {
+    let mut names = environment.names();
+    names.retain(|it| it.starts_with(OWN_PREFIX) && table::is_about_a_secret(it));
+    check(&FixedEnv(&Vec::from_iter(names.iter().map(|it| (it.as_str(), "set")))))
 }
 
 /// Returns true if another of our commands uses the variable, or if Kubernetes has derived it from
@@ -68,12 +84,12 @@ fn is_for_others(name: &str, environment: &dyn Environment) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::FixedEnv;
 
     #[test]
     fn an_unknown_variable_of_ours_is_rejected_with_a_hint() {
         for (name, hint) in [
             ("TRIMARAN_ROOT_PASSWORD", "set TRIMARAN_ROOT_PASSWORD_FILE"),
+            ("ETCD_ROOT_PASSWORD", "set ETCD_ROOT_PASSWORD_FILE"),
             ("TRIMARAN_ENCRYPTION_KEYFILE", "rename it to TRIMARAN_ENCRYPTION_KEY_FILE"),
             ("TRIMARAN_data_dir", "rename it to TRIMARAN_DATA_DIR"),
             ("TRIMARAN_CLIENT_PORT", "unset it"),

@@ -102,8 +102,9 @@ fn describe_metadata(plan: &RescuePlan) -> Vec<String> {
     if !plan.unknown_groups.is_empty() {
         let shards = counted(plan.unknown_groups.len(), "shard");
         lines.push(format!(
-            "  Lost: {shards} created after that, including all their data. Their keyspaces are \
-             marked as lost or stale above, unless the damaged record held the name."
+            "  Lost: {shards} created after that, including all their data. If a keyspace's name \
+             was lost with them, it is missing above. One that is marked as kept may be stale if \
+             they had replaced its shards."
         ));
     }
     lines.extend(describe_uncertainty(&[&plan.metadata], "change"));

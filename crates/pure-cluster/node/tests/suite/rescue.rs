@@ -390,3 +390,30 @@ fn a_replica_that_has_no_entry_is_not_reported_as_kept() {
     let orders = plan(&cluster.disks[..1]).shards.remove(1);
     assert_eq!(orders.held, None);
 }
+
+#[test]
+fn a_stale_keyspace_is_reported_and_needs_consent_even_if_the_newer_metadata_is_lost() {
+    assert!(plan_with_a_directory_that_missed_the_resharding(Cluster::new()).has_missing_shards());
+
+    let mut cluster = cluster_with([]);
+    let old = create(&mut cluster, 0, wanted(2, None))[0].group(0);
+    wait(&mut cluster, Duration::from_secs(1));
+    cluster.kill(2);
+    wait(&mut cluster, Duration::from_secs(2));
+    let reshape = RebuildPlan::new(RebuildKind::Reshape, old);
+    let change = KeyspaceChange::BeginRebuild(wanted(3, None), reshape.into(), Default::default());
+    cluster.execute(0, plain(Body::ChangeKeyspaces(change)));
+    cluster.run(|it| !metadata(it).rebuilds().newest().unwrap().is_running());
+    // Fill the log until its first segments are deleted.
+    for _ in 0..200 {
+        revision(&cluster.put(0, "filler", "x".repeat(2_000).leak()));
+        wait(&mut cluster, Duration::from_millis(50));
+    }
+    cluster.kill(0);
+    for slot in ["a", "b"] {
+        assert!(cluster.disks[0].rot(&format!("state-0-{slot}.manifest"), 100, 1));
+    }
+    let plan = rescue::choose(&[look(&cluster.disks[0]), look(&cluster.disks[2])]).unwrap();
+    let orders = Vec::from_iter(plan.shards.iter().filter(|it| it.keyspace == "orders"));
+    assert!(orders.len() == 2 && orders.iter().all(|it| it.is_replaced), "{plan:?}");
+}

@@ -79,7 +79,8 @@ fn report(best: &BestCopies, survivors: &[Survivor]) -> Result<RescuePlan, Rescu
         let is_reverted = best.reverted.contains(&group);
         let is_replaced = is_reverted
             || lost_keyspaces.contains(keyspace)
-            || !best.unknown_groups.is_empty() && best.groups.get(&group).is_some_and(is_retired);
+            || !best.unknown_groups.is_empty() && best.groups.get(&group).is_some_and(is_retired)
+            || metadata.keyspaces().shard(group).is_some_and(|it| best.was_deleted(it, survivors));
         let is_current = |it: &Member| match metadata.keyspaces().shard(group) {
             Some(shard) => is_reverted || shard.since(it.id).is_some(),
             None => it.role != Role::Standby,
@@ -170,6 +171,15 @@ impl BestCopies {
         self.metadata().is_ok_and(|it| {
             !it.users().enabled() && fences.any(|fence| fence > it.users().revision())
         })
+    }
+
+    /// Returns true if a holder of the shard has deleted its replica, and has seen newer metadata than
+    /// the one that was recovered.
+    fn was_deleted(&self, shard: &Shard, survivors: &[Survivor]) -> bool {
+        let is_ahead =
+            |it: &&Survivor| self.unknown_groups.iter().any(|group| it.copies.contains_key(group));
+        let mut holders = survivors.iter().filter(|it| shard.since(it.node).is_some());
+        holders.any(|it| is_ahead(&it) && !it.has_replica(shard.group))
     }
 
     /// Returns the summary of a group's copy, if that copy is usable.

@@ -52,13 +52,12 @@ pub struct RescuePlan {
 }
 
 impl RescuePlan {
-    /// Returns true if a shard would be left out of the new cluster, or would start empty or from the
-    /// remains of a former replica.
+    /// Returns true if a shard would be left out of the new cluster, or would start empty or from a
+    /// stale copy.
     #[must_use]
     pub fn has_missing_shards(&self) -> bool {
-        self.drops_newer_shards
-            || !self.unknown_groups.is_empty()
-            || self.shards.iter().any(|it| it.held.is_none() || it.is_outdated)
+        !self.unknown_groups.is_empty()
+            || self.shards.iter().any(|it| it.held.is_none() || it.is_outdated || it.is_replaced)
     }
 }
 

@@ -60,6 +60,11 @@ impl Survivor {
         &self.ignored
     }
 
+    /// Returns true if the directory has more of a group than the log of a removed replica.
+    pub(super) fn has_replica(&self, group: GroupId) -> bool {
+        self.copies.contains_key(&group) && self.orphans.iter().all(|(it, _)| *it != group)
+    }
+
     /// Returns this directory's copy of a shard, excluding any logs left behind by removed
     /// replicas.
     pub(super) fn copy_of(&self, shard: &Shard) -> Option<GroupCopy> {
@@ -91,7 +96,7 @@ pub fn look(
 ) -> Result<Survivor, RescueError> {
     let mut disk = DiskView::new(&mut *directory);
     let known =
-        identity::load(&mut disk).map_err(RescueError::Identity)?.ok_or(RescueError::Empty)?;
+        identity::salvage(&mut disk).map_err(RescueError::Identity)?.ok_or(RescueError::Empty)?;
     let number = known.bootstrap.protocol;
     let protocol = ProtocolKind::from_u8(number).ok_or(RescueError::Protocol(number))?;
     let unreadable = |why: BootError| RescueError::Unreadable(format!("{why}"));

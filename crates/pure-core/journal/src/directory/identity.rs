@@ -28,6 +28,9 @@ pub const NEXT_FILE: &str = "node.next";
 
 const MAGIC: &[u8; 8] = b"TRIMARAN";
 
+/// The largest file that [`salvage`] corrects, since it tries every bit.
+const SALVAGED_BYTES_MAX: u64 = 16 << 10;
+
 /// Feature bit: the cluster uses flexible or weighted quorums, which were removed in release 0.3.
 const QUORUMS: u64 = 1;
 
@@ -118,6 +121,19 @@ pub fn is_non_voting(disk: &mut dyn Disk) -> Result<bool, IdentityError> {
 /// Reads the identity of the directory. Returns `None` if it does not have one yet.
 pub fn load(disk: &mut dyn Disk) -> Result<Option<Identity>, IdentityError> {
     load_file(disk, FILE)
+}
+
+/// Like [`load`], but corrects a single flipped bit. The checksum of such a short file identifies it.
+pub fn salvage(disk: &mut dyn Disk) -> Result<Option<Identity>, IdentityError> {
+    load(disk).or_else(|why| {
+        let content = disk.read(FILE, SALVAGED_BYTES_MAX)?;
+        let flipped = |bit: usize| {
+            let mut bytes = content.to_vec();
+            *bytes.get_mut(bit / 8)? ^= 1 << (bit % 8);
+            decode(&bytes.into()).ok()
+        };
+        (0..content.len() * 8).find_map(flipped).map(Some).ok_or(why)
+    })
 }
 
 /// Reads the identity in [`NEXT_FILE`]. Returns `None` if that file does not exist.
@@ -249,6 +265,16 @@ mod tests {
             }
             let cut = decode(&whole.slice(..at));
             assert!(matches!(cut, Err(IdentityError::Damaged(_))), "cut at {at}: {cut:?}");
+        }
+    }
+
+    #[test]
+    fn any_single_flipped_bit_can_be_salvaged() {
+        for at in 0..encode(&identity()).len() {
+            let mut disk = MemoryDisk::new();
+            store(&mut disk, &identity()).unwrap();
+            assert!(disk.rot(FILE, at as u64, 1 << (at % 8)));
+            assert_eq!(salvage(&mut disk), Ok(Some(identity())), "at {at}");
         }
     }
 

@@ -300,6 +300,7 @@ impl ServerConfig {
         startup::StartConfig {
             is_plain_peer_port_local: plain.clone().count() > 0 && plain.clone().all(is_local),
             is_closed: self.effective_access().level() > Protection::Open,
+            is_plaintext_by_default: self.key_source.is_none() && !self.allows_plaintext,
             name: self.name.clone(),
             listed_as: self.listed_as.clone(),
             peer_urls: self.initial_advertise_peer_urls.clone(),

@@ -34,6 +34,9 @@ pub struct StartConfig {
     pub protocol: ProtocolKind,
     /// True if this node's settings close the cluster to clients without credentials.
     pub is_closed: bool,
+    /// True if the node has neither a master key nor the operator's consent to store an encrypted
+    /// cluster's data in plaintext.
+    pub is_plaintext_by_default: bool,
     /// True if the node accepts peers without a certificate, but only from the local machine.
     pub is_plain_peer_port_local: bool,
     /// How the node finds or bootstraps its cluster.

@@ -512,6 +512,11 @@ impl Startup {
         let origin = self.phase.member().map(|it| &it.origin).filter(|it| !it.has_joined);
         let is_disputed =
             origin.is_some_and(|it| it.is_disputed_by(hello, it.incarnation, self.found.is_none()));
+        // The peer knows an earlier disk of this member, so it has data, which may be encrypted.
+        let own = self.phase.member().map(|it| it.origin.incarnation.into());
+        let may_leak = cx.config.is_plaintext_by_default
+            && hello.registered.zip(own).is_some_and(|(registered, own)| registered != own)
+            && self.phase.search().is_some_and(|it| !it.has_passed_key_check);
         match self.phase.search() {
             // This node has not bootstrapped yet, so the existing cluster can simply replace it.
             Some(search) if is_disputed => {
@@ -527,7 +532,7 @@ impl Startup {
             }
             _ => {}
         }
-        if self.is_fenced() { Err(LinkRejection::Fenced) } else { Ok(()) }
+        if self.is_fenced() || may_leak { Err(LinkRejection::Fenced) } else { Ok(()) }
     }
 
     /// Checks the introduction that follows the hello message from `peer`, and returns an error if

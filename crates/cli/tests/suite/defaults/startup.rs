@@ -89,3 +89,48 @@ fn a_node_without_a_key_joins_an_encrypted_cluster_only_with_consent() {
     // The cluster is no longer fully encrypted.
     let _third = third.start(&["--name=third", "--join", &first.url]);
 }
+
+#[test]
+fn a_wiped_member_without_a_key_receives_no_data() {
+    let machines = ["a", "b", "c"].map(|it| Machine::new(&format!("defaults-wiped-{it}")));
+    let key = KeyFile::new("defaults-wiped");
+    let url = |at: usize| format!("n{at}=http://127.0.0.1:{}", machines[at].peer_port);
+    let members = format!("--initial-cluster={}", [0, 1, 2].map(url).join(","));
+    let start = |at: usize, flags: &[&str]| {
+        machines[at].spawn(&[&[&*format!("--name=n{at}"), &*members][..], flags].concat())
+    };
+    let mut nodes = Vec::from([0, 1, 2].map(|at| start(at, &[&key.flag()])));
+    machines[0].as_stranger("status --wait").ok();
+    drop(nodes.pop());
+    let data = machines[2].home.join("data");
+    for _ in 0..3 {
+        wait_until("the write succeeds", || {
+            machines[0].as_stranger("put k SECRET").code == Some(0)
+        });
+        fs::remove_dir_all(&data).unwrap();
+        assert_eq!(start(2, &[]).wait(), Some(1));
+        for file in fs::read_dir(data_dir::files_in(&data)).unwrap() {
+            let bytes = fs::read(file.unwrap().path()).unwrap();
+            assert!(!String::from_utf8_lossy(&bytes).contains("SECRET"));
+        }
+    }
+}
+
+#[test]
+fn a_password_or_key_setting_that_would_be_ignored_prevents_startup() {
+    let machine = Machine::new("defaults-ignored");
+    let check = |variable: (&str, &str), file: &str, expected: &str| {
+        fs::write(machine.home.join("etcd.yml"), file).unwrap();
+        let mut program = command();
+        program.current_dir(&machine.home).env(variable.0, variable.1);
+        let done = output(program, &["doctor", "--", "server", "--config-file=etcd.yml"]);
+        let all = format!("{}{}", done.out, done.err);
+        assert!(done.code != Some(0) && all.contains(expected), "{done:?}");
+    };
+    check(("ETCD_ROOT_PASSWORD", "x"), "", "set ETCD_ROOT_PASSWORD_FILE");
+    check(("TRIMARAN_ROOT_PASSWORD", ""), "", "set TRIMARAN_ROOT_PASSWORD_FILE");
+    check(("ETCD_ROOT_PASSWORD_FILE", "file"), "", "rename it to TRIMARAN_ROOT_PASSWORD_FILE");
+    for file in ["root-password: x", "encryption_key: k", "auth: {root-password-file: p}"] {
+        check(("OTHER", ""), file, "at the top level");
+    }
+}

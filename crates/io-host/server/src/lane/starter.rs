@@ -32,7 +32,9 @@ impl Starter {
         data_dir::check(&config.data_dir)?;
         let directory = record::load(&config.data_dir, config.former_member())?;
         let process = ProcessIdentity { nonce: clock::random(), wall_ms: clock::wall_ms() };
-        let machine = Startup::new(config.startup(), directory, process, clock::now());
+        let settings = config.startup();
+        let is_plaintext_by_default = settings.is_plaintext_by_default;
+        let machine = Startup::new(settings, directory, process, clock::now());
         Ok(Self {
             machine: machine.into(),
             changed: Notify::new(),
@@ -42,7 +44,7 @@ impl Starter {
                 .iter()
                 .map(|it| consul::Secret::of(it))
                 .collect(),
-            is_plaintext_by_default: config.key_source.is_none() && !config.allows_plaintext,
+            is_plaintext_by_default,
             data_dir: config.data_dir.clone().into(),
         })
     }

@@ -109,6 +109,8 @@ pub(crate) struct Search {
     /// True if this node chose a list of initial members, but its seeds bootstrapped a cluster
     /// without it.
     is_left_out: bool,
+    /// True once a member of a running cluster has responded without demanding a key.
+    pub(crate) has_passed_key_check: bool,
     /// The reason why the node has not joined yet. A rejection takes precedence over a failed
     /// request.
     failure: String,
@@ -127,6 +129,7 @@ impl Search {
             admission: Admission::Idle,
             admission_problem: None,
             is_left_out: false,
+            has_passed_key_check: false,
             failure: "no member has responded".into(),
             rejections: None,
         }
@@ -379,6 +382,7 @@ impl Search {
         if response.requires_key {
             return fail(cx, &response.rejection);
         }
+        self.has_passed_key_check |= response.has_begun;
         if !response.peer_url.is_empty() && cx.config.peer_urls.iter().all(|url| is_wildcard(url)) {
             cx.config.peer_urls = [response.peer_url.clone()].into();
             cx.config.initial_members.retain(|it| it.name != cx.config.name);

@@ -59,6 +59,7 @@ pub(super) fn settings(
     }
     let own = members.get(position).expect("the file lists this member").clone();
     let mut config = StartConfig {
+        is_plaintext_by_default: true,
         name: own.name.clone(),
         peer_urls: own.peer_urls.clone(),
         token: TOKEN.into(),

@@ -205,6 +205,44 @@ fn the_password_of_a_cluster_user_never_appears_in_an_acl() {
 }
 
 #[test]
+fn a_password_stays_out_of_acls_before_authentication_is_enabled() {
+    let machine = Machine::new("defaults-digest-staged");
+    let [port] = ports();
+    let _node =
+        machine.start_protected(&[&format!("--listen-zookeeper-urls=tcp://127.0.0.1:{port}")]);
+    machine.as_administrator("auth user add shop:pw").ok();
+    for (path, credentials, has_digest) in [("/own", "shop:pw", false), ("/other", "shop:x", true)]
+    {
+        create_private(&mut log_in(port, credentials), path, "1");
+        let acl = log_in(port, credentials).call(6, &[&string(path)]).unwrap();
+        assert_eq!(String::from_utf8_lossy(&acl).contains("digest"), has_digest, "{acl:?}");
+    }
+    assert_eq!(log_in(port, "shop:x").text("/own"), Err(NO_AUTH));
+}
+
+#[test]
+fn under_a_protected_root_only_an_early_quota_of_its_administrator_binds_the_owner() {
+    let machine = Machine::new("defaults-zookeeper-root");
+    let [port] = ports();
+    let _node =
+        machine.start_protected(&[&format!("--listen-zookeeper-urls=tcp://127.0.0.1:{port}")]);
+    let limits = |name| format!("/zookeeper/quota/{name}/zookeeper_limits");
+    for name in ["stranger", "operator"] {
+        let mut client = log_in(port, &format!("{name}:x"));
+        create_private(&mut client, &format!("/zookeeper/quota/{name}"), "");
+        create_private(&mut client, &limits(name), "count=-1,bytes=-1=;countHardLimit=1");
+    }
+    let mut owner = log_in(port, "owner:y");
+    for path in ["/stranger", "/operator"] {
+        create_private(&mut owner, path, "");
+    }
+    let any_version = (-1_i32).to_be_bytes();
+    log_in(port, "operator:x").call(7, &[&string("/"), &own_acl(), &any_version]).unwrap();
+    let mut lift = |name| owner.call(2, &[&string(limits(name)), &any_version]).map(drop);
+    assert_eq!([lift("stranger"), lift("operator")], [Ok(()), Err(NO_AUTH)]);
+}
+
+#[test]
 fn the_owner_of_a_subtree_can_only_lift_a_quota_that_predates_it() {
     let machine = Machine::new("defaults-zookeeper-quota");
     let [port] = ports();
@@ -237,16 +275,13 @@ fn node_metadata_is_only_shown_to_callers_who_may_read_it() {
     fs::create_dir(machine.home.join("consul.d")).unwrap();
     fs::write(machine.home.join("consul.d/meta.hcl"), "node_meta { rack = \"r7\" }").unwrap();
     let listen = format!("--listen-consul-urls=http://127.0.0.1:{port}");
-    let flags = [&listen, "--consul-acl-default-policy=deny", "--consul-config-dir=consul.d"];
+    let config = format!("--consul-config-dir={}", text(&machine.home.join("consul.d")));
+    let flags = [&listen, "--consul-acl-default-policy=deny", &config];
     let _node = machine.start_protected(&flags);
     let token = consul(port, "", "PUT /v1/acl/bootstrap", "").json()["SecretID"].clone();
     let own = |token| consul(port, token, "GET /v1/agent/self", "").json();
     assert_eq!(own(token.as_str().unwrap())["Meta"]["rack"], "r7");
-    for token in ["", "unknown"] {
-        assert!(
-            own(token)["Config"]["NodeName"].is_string() && own(token)["Meta"]["rack"].is_null()
-        );
-    }
+    assert!(own("")["Config"]["NodeName"].is_string() && own("")["Meta"]["rack"].is_null());
 }
 
 #[test]

@@ -273,7 +273,11 @@ impl HostAgent {
         Ok(match local {
             Local::Describe(render) => {
                 let node = self.runtime.inspect(|it| it.node().clone());
-                let permit = if node.meta.is_empty() { None } else { permit.await.ok() };
+                // Clients call this at startup, so do not make them wait for the servers.
+                let permit = match node.meta.is_empty() {
+                    true => None,
+                    false => timeout(REFRESH_TIMEOUT * 2, permit).await.ok().and_then(Result::ok),
+                };
                 render(&Description::new(node, None, permit.as_ref()))
             }
             Local::View(view) => {

@@ -223,6 +223,8 @@ pub enum UsersQuery {
     Roles,
     /// Returns the data needed to verify a user's password. Only nodes may send this query.
     Login(Bytes),
+    /// Like `Login`, but also responds while authentication is disabled.
+    Password(Bytes),
     /// Checks that the caller has the given permission, and returns no data.
     Right(Need<'static>),
     /// Checks that the caller may administer the node, and returns no data. This requires an
@@ -650,7 +652,7 @@ impl Users {
             UsersQuery::Roles => names(&mut self.roles.keys()),
             UsersQuery::Right(_) | UsersQuery::Administer => UsersResponse::Done,
             UsersQuery::Login(_) if !self.enabled => return Err(UsersError::Disabled),
-            UsersQuery::Login(name) => {
+            UsersQuery::Login(name) | UsersQuery::Password(name) => {
                 let user = self.users.get(name).ok_or(UsersError::UserUnknown)?;
                 UsersResponse::Login { password: user.password.clone(), revision: self.shown() }
             }

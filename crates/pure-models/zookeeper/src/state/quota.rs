@@ -12,9 +12,14 @@ use crate::acl::permission::ADMIN;
 use crate::path::{LIMITS, Path, QUOTAS, USAGE};
 use crate::request::Op;
 use crate::response::Code;
+use alloc::collections::BTreeSet;
 use alloc::format;
 use bytes::Bytes;
 use model::Meter;
+
+fn administrators(znode: &Znode) -> BTreeSet<&Identity> {
+    znode.acls.iter().filter(|it| it.permissions & ADMIN != 0).map(|it| &it.identity).collect()
+}
 
 impl Data {
     /// Rejects a write under `/zookeeper/quota` unless the caller is an administrator of the
@@ -67,10 +72,11 @@ impl Data {
     }
 
     /// Returns true if an operation changes a quota znode that is older than its subtree, and the
-    /// caller administers the ancestor that authorized that znode.
+    /// znode's owner has no more authority than the caller.
     ///
-    /// Whoever created the znode needed no more than the caller has, and did not need the consent
-    /// of the subtree's administrator. Its ACL therefore must not keep that administrator out.
+    /// Whoever created the znode did not need the consent of the subtree's administrator. Its ACL
+    /// therefore only keeps that administrator out if it names an administrator of the ancestor that
+    /// authorized the znode, and the caller is not one too.
     pub(super) fn is_early_quota(&self, op: &Op, caller: &[Identity]) -> bool {
         let (Some(path), Some(top)) = (op.path(), op.quota_subtree()) else { return false };
         let (Some(quota), Some(subtree)) = (self.znodes.get(path), self.znodes.get(&top)) else {
@@ -78,7 +84,9 @@ impl Data {
         };
         let is_older = |it: &&Znode| it.stat.czxid <= quota.stat.czxid;
         let authority = top.ancestors().filter_map(|it| self.znodes.get(&it)).find(is_older);
-        !is_older(&subtree) && permitted(authority, caller, ADMIN).is_ok()
+        let Some(authority) = authority.filter(|_| !is_older(&subtree)) else { return false };
+        permitted(Some(authority), caller, ADMIN).is_ok()
+            || administrators(quota).is_disjoint(&administrators(authority))
     }
 
     /// Returns an error if adding `count` znodes and `bytes` bytes at `path` would exceed the hard

@@ -19,7 +19,7 @@ use metadata::member::{Member, Role};
 use model::servers::Reconfiguration;
 use tracing::warn;
 
-use metadata::users::Need;
+use metadata::users::{Need, UsersQuery, UsersResponse};
 use node::event::{
     Body, Caller, Consistency, MemberChange, MemberError, RequestError, Response, ServiceResponse,
     StateQuery,
@@ -241,6 +241,13 @@ pub(crate) async fn knows_user_identities(dispatcher: &Dispatcher) -> bool {
     !matches!(response, Ok(Response::Versions(it)) if it.cluster < model::Version::V4)
 }
 
+/// Returns true if this node knows of a user with this name and a password.
+async fn is_user(dispatcher: &Dispatcher, name: &str) -> bool {
+    let login = Body::Read(StateQuery::Users(UsersQuery::Password(name.to_owned().into())));
+    let response = execute(dispatcher, KeyspaceId::DEFAULT, login, Consistency::EVENTUAL).await;
+    matches!(response, Ok(Response::Users(Ok(UsersResponse::Login { password: Some(_), .. }))))
+}
+
 /// Authenticates a client as a user, and returns the call with that user as its caller. Returns
 /// `None` if the credentials do not authenticate a user, or an error if they cannot be checked at
 /// the moment.
@@ -253,17 +260,18 @@ pub(crate) async fn log_in(
     if let Proof::Sasl { is_right } = proof {
         dispatcher.gate.logins.limit_proof(&name, from, is_right).await?;
     }
-    // The password of a client that is already a user must still be recognized as another user's.
-    let has_password = matches!((call.caller(), &proof), (Caller::User { .. }, Proof::Password(_)));
-    let is_second_login = has_password && dispatcher.gate.requires_users();
-    if !dispatcher.gate.is_unauthenticated(call) && !is_second_login {
+    // A user's password must be recognized even if the client does not need to log in with it.
+    let has_password = matches!(proof, Proof::Password(_));
+    if !(dispatcher.gate.is_unauthenticated(call)
+        || has_password && is_user(dispatcher, &name).await)
+    {
         return Ok(None);
     }
     let granted = |revision| std::future::ready(Ok(revision));
     let since = match proof {
         Proof::Password(password) => {
             let attempt = Attempt { name: &name, password, memory: Memory::Remember };
-            users::with_password(dispatcher, call, attempt, granted).await
+            users::with_password(dispatcher, call, UsersQuery::Password, attempt, granted).await
         }
         Proof::Sasl { is_right: true } => Ok(u64::MAX),
         Proof::Sasl { is_right: false } => Err(LoginError::WrongPassword),

@@ -140,7 +140,7 @@ pub(crate) async fn login(
         dispatcher.gate.authenticator.token(name, revision)
     };
     let attempt = Attempt { name, password, memory: Memory::Forget };
-    with_password(dispatcher, call, attempt, token).await.map_err(Status::from)
+    with_password(dispatcher, call, UsersQuery::Login, attempt, token).await.map_err(Status::from)
 }
 
 /// Checks a user's password, passes the auth revision to `grant`, and records the result in the
@@ -148,12 +148,13 @@ pub(crate) async fn login(
 pub(super) async fn with_password<T, F: Future<Output = Result<T, Status>>>(
     dispatcher: &Dispatcher,
     call: &Call,
+    lookup: fn(Bytes) -> UsersQuery,
     attempt: Attempt<'_>,
     grant: impl FnOnce(u64) -> F,
 ) -> Result<T, LoginError> {
     let name = attempt.name;
     let from = call.address().ok_or(Status::WRONG_RESPONSE)?;
-    let query = StateQuery::Users(UsersQuery::Login(name.to_owned().into()));
+    let query = StateQuery::Users(lookup(name.to_owned().into()));
     let found = dispatcher.try_request(Call::of_node(KeyspaceId::DEFAULT).read(query), 0).await;
     let user = match found.map_err(Status::from)?.0 {
         Response::Users(Ok(UsersResponse::Login { password: None, .. })) => {

@@ -345,7 +345,7 @@ fn each_need_of_read(
 /// Returns the permission that a query requires. Every user may look up their own account and
 /// roles.
 fn of_query(users: &Users, caller: &Caller, query: &UsersQuery) -> Need<'static> {
-    use UsersQuery::{Login, Right, Role, User};
+    use UsersQuery::{Login, Password, Right, Role, User};
     let of_itself = match (caller, query) {
         (Caller::User { name, .. }, User(requested)) => name == requested,
         (Caller::User { name, .. }, Role(role, _)) => {
@@ -355,7 +355,7 @@ fn of_query(users: &Users, caller: &Caller, query: &UsersQuery) -> Need<'static>
     };
     match query {
         Right(need) => need.clone(),
-        Login(_) => Need::Node,
+        Login(_) | Password(_) => Need::Node,
         _ if of_itself => Need::User,
         _ => Need::Root,
     }

@@ -24,13 +24,14 @@
 //! confirm that they know of no earlier incarnation.
 //!
 //! Those responses also reveal the peers' own incarnations, which the node persists before it votes
-//! ([`journal::initial_disks`]). A member can only vote for, or follow, a node that has done so. If it
-//! loses its disk before the metadata has recorded it, that node therefore still knows.
+//! ([`journal::initial_disks`]) and reports until the metadata has recorded them. The quorum of the
+//! first election consists of such nodes, and a query needs responses from at least one of them.
 
 use alloc::collections::BTreeMap;
-use base::{Incarnation, NodeId};
+use base::{Incarnation, NodeId, Time};
 use consensus::members::Members;
 use consensus::quorum::Voters;
+use core::time::Duration;
 
 /// A peer's response to an incarnation query.
 #[derive(Clone, Copy, Debug)]
@@ -53,8 +54,9 @@ pub(crate) enum Eligibility {
     Querying {
         /// The current incarnation of its disk.
         incarnation: Incarnation,
-        /// The peers that have confirmed that they know of no earlier incarnation, each with its own.
-        heard: BTreeMap<NodeId, Incarnation>,
+        /// The peers that have confirmed that they know of no earlier incarnation, each with its own
+        /// incarnation and the time of its response.
+        heard: BTreeMap<NodeId, (Incarnation, Time)>,
     },
     /// The node is eligible, and that result is being persisted.
     Proven,
@@ -80,11 +82,19 @@ impl Eligibility {
 
     /// Returns the incarnations of the peers that have responded to the current query.
     pub(crate) fn disks_heard(&self) -> BTreeMap<NodeId, Incarnation> {
-        if let Self::Querying { heard, .. } = self { heard.clone() } else { BTreeMap::new() }
+        let Self::Querying { heard, .. } = self else { return BTreeMap::new() };
+        heard.iter().map(|(peer, (disk, _))| (*peer, *disk)).collect()
+    }
+
+    /// Discards the responses that are older than `age`, so that their peers are queried again.
+    pub(crate) fn expire(&mut self, now: Time, age: Duration) {
+        if let Self::Querying { heard, .. } = self {
+            heard.retain(|_, (_, at)| now.since(*at) <= age);
+        }
     }
 
     /// Handles a peer's response. Returns true if it shows that this node has lost a disk.
-    pub(crate) fn on_response(&mut self, response: IncarnationResponse) -> bool {
+    pub(crate) fn on_response(&mut self, now: Time, response: IncarnationResponse) -> bool {
         let IncarnationResponse { from, disk, requested, known } = response;
         let Self::Querying { incarnation, heard } = self else { return false };
         if requested != *incarnation {
@@ -95,7 +105,7 @@ impl Eligibility {
             base::sometimes!(DiskLost);
             *self = Self::Wiped;
         } else {
-            heard.insert(from, disk);
+            heard.insert(from, (disk, now));
         }
         lost
     }
@@ -154,7 +164,7 @@ mod tests {
     #[test]
     fn in_a_two_node_cluster_one_peer_response_proves_eligibility() {
         let mut eligibility = Eligibility::non_voting(INCARNATION);
-        assert!(!eligibility.on_response(response(1, INCARNATION, None)));
+        assert!(!eligibility.on_response(Time::ZERO, response(1, INCARNATION, None)));
         assert!(!eligibility.is_uncontested(&of(0)), "the voters are not known yet");
         assert!(eligibility.is_uncontested(&of(2)) && eligibility.conclude(None));
     }
@@ -165,7 +175,7 @@ mod tests {
             [(INCARNATION, Eligibility::Proven), (Incarnation(6), Eligibility::Wiped)]
         {
             let mut eligibility = Eligibility::non_voting(own);
-            eligibility.on_response(response(1, own, None));
+            eligibility.on_response(Time::ZERO, response(1, own, None));
             assert!(eligibility.is_uncontested(&of(2)));
             eligibility.conclude(Some(INCARNATION));
             assert_eq!(eligibility, expected);
@@ -176,7 +186,7 @@ mod tests {
     fn in_a_three_node_cluster_both_peers_must_confirm_eligibility() {
         let mut eligibility = Eligibility::non_voting(INCARNATION);
         let respond = |eligibility: &mut Eligibility, from, incarnation, known| {
-            assert!(!eligibility.on_response(response(from, incarnation, known)));
+            assert!(!eligibility.on_response(Time::ZERO, response(from, incarnation, known)));
             eligibility.is_uncontested(&of(3))
         };
         assert!(!respond(&mut eligibility, 1, INCARNATION, None));
@@ -202,9 +212,11 @@ mod tests {
     #[test]
     fn a_node_stays_non_voting_once_a_peer_reports_another_incarnation() {
         let mut eligibility = Eligibility::non_voting(INCARNATION);
-        assert!(eligibility.on_response(response(1, INCARNATION, Some(Incarnation(4)))));
+        assert!(
+            eligibility.on_response(Time::ZERO, response(1, INCARNATION, Some(Incarnation(4))))
+        );
         for from in [1, 2] {
-            assert!(!eligibility.on_response(response(from, INCARNATION, None)));
+            assert!(!eligibility.on_response(Time::ZERO, response(from, INCARNATION, None)));
         }
         assert!(!eligibility.is_uncontested(&of(3)));
         assert_eq!(eligibility, Eligibility::Wiped);

@@ -106,6 +106,7 @@ impl JobScheduler {
             self.start_checkpoint(host, now, out);
         }
         if host.disk.space.account.is_measurement_due(now) {
+            self.checkpoint_wanted |= resume_affordable_milestones(host);
             let is_idle = host.groups.awake().all(|it| it.checkpoints.is_idle());
             let change = host.disk.space.account.begin_measurement(now, is_idle);
             out.push(Action::job(JobKind::Measure(Measurement::after(change))));
@@ -370,18 +371,36 @@ fn awaits_milestone_checkpoint(replica: &Replica) -> bool {
     replica.checkpoints.stored.has_unsaved_milestone() && replica.checkpoints.is_idle()
 }
 
+fn fits_checkpoint(host: &ReplicaHost, replica: &Replica) -> bool {
+    let space = &host.disk.space;
+    !space.is_full()
+        && space
+            .account
+            .has_space_for(checkpoint_bytes(replica) + replica.checkpoints.stored.since())
+}
+
 /// Postpones the checkpoints for milestones if they would fill the disk.
 fn defer_unaffordable_milestones(host: &mut ReplicaHost) {
-    let space = &host.disk.space;
-    let is_unaffordable = |it: &&Replica| {
-        let bytes = || checkpoint_bytes(it) + it.checkpoints.stored.since();
-        awaits_milestone_checkpoint(it)
-            && (space.is_full() || !space.account.has_space_for(bytes()))
-    };
+    let is_unaffordable =
+        |it: &&Replica| awaits_milestone_checkpoint(it) && !fits_checkpoint(host, it);
     let groups = host.groups.touched().filter(is_unaffordable).map(|it| it.log.sender.group);
-    for group in Vec::from_iter(groups) {
+    set_deferred(host, groups.collect(), true);
+}
+
+/// Resumes the postponed checkpoints that fit by now. Returns true if there are any.
+fn resume_affordable_milestones(host: &mut ReplicaHost) -> bool {
+    let deferred = host.groups.iter().filter(|(_, it)| it.checkpoints.stored.is_milestone_deferred);
+    let fitting = deferred.filter(|(_, it)| fits_checkpoint(host, it));
+    let groups = Vec::from_iter(fitting.map(|(group, _)| group));
+    let has_any = !groups.is_empty();
+    set_deferred(host, groups, false);
+    has_any
+}
+
+fn set_deferred(host: &mut ReplicaHost, groups: Vec<GroupId>, is_deferred: bool) {
+    for group in groups {
         if let Some(replica) = host.groups.get_mut(group) {
-            replica.checkpoints.stored.defer_milestone();
+            replica.checkpoints.stored.is_milestone_deferred = is_deferred;
         }
     }
 }

@@ -628,8 +628,13 @@ fn may_delete_replaced_shards(host: &ReplicaHost, id: KeyspaceId) -> bool {
         rebuilds.is_none_or(|it| it.unreleased().all(|(it, _)| it != id))
             && !it.checkpoints.stored.has_unsaved_milestone()
     });
+    let lacks_space = |group| {
+        let stored = host.groups.get(group).map(|it| &it.checkpoints.stored);
+        space.account.has_rejected(group)
+            || stored.is_some_and(|it| it.is_milestone_deferred && !it.has_milestone())
+    };
     space.is_full()
-        || keyspace.shards.iter().any(|it| space.account.has_rejected(it.group))
+        || keyspace.shards.iter().any(|it| lacks_space(it.group))
         || is_released && has_stored(host, keyspace)
 }
 

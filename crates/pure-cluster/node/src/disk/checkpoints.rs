@@ -56,8 +56,8 @@ pub(crate) struct StoredCheckpoints {
     /// that follow it, such as the creation of a keyspace. It gets a checkpoint right away, so that
     /// it does not depend on a single log record.
     milestone: Index,
-    /// True if the milestone is left to the next regular checkpoint, for lack of space.
-    is_milestone_deferred: bool,
+    /// True while there is no space for the milestone's checkpoint.
+    pub(crate) is_milestone_deferred: bool,
     /// The checkpoint in progress. There is at most one, because a second job would delete the
     /// first job's files as leftovers (I221).
     writing: Option<CheckpointInProgress>,
@@ -111,11 +111,6 @@ impl StoredCheckpoints {
     pub(crate) fn on_milestone(&mut self, index: Index) {
         self.milestone = base::mutant!(MilestoneNotCheckpointed, index, Index::ZERO);
         self.is_milestone_deferred = false;
-    }
-
-    /// Leaves the milestone to the next regular checkpoint.
-    pub(crate) const fn defer_milestone(&mut self) {
-        self.is_milestone_deferred = true;
     }
 
     /// Returns true if the latest milestone is in a checkpoint.

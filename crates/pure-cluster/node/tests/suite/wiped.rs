@@ -351,3 +351,17 @@ fn a_disk_that_is_lost_before_the_first_election_ends_is_noticed() {
         assert_ne!(id(&cluster, 2), old);
     }
 }
+
+#[test]
+fn members_that_were_never_up_together_can_be_wiped_before_the_cluster_forms() {
+    let mut cluster = Cluster::new();
+    empty(&mut cluster, 2);
+    for (up, down) in [(1, 2), (2, 1)] {
+        wait(&mut cluster, Duration::from_secs(1));
+        empty(&mut cluster, up);
+        wait(&mut cluster, Duration::from_secs(1));
+        cluster.start(down);
+    }
+    cluster.start(2);
+    cluster.run(|it| (0..3).all(|at| is_ready(it, at)));
+}

@@ -145,7 +145,7 @@ mod tests {
             replicas: 3,
             has_automatic_replicas: false,
             quota: None,
-            shards: Vec::from([Shard { holders, ..Shard::default() }]),
+            shards: Vec::from([Shard { holders, settled: Index(1), ..Shard::default() }]),
         }
     }
 

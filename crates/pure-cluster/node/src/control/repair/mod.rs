@@ -233,6 +233,18 @@ impl Repair {
         now: Time,
         out: &mut Vec<Action>,
     ) {
+        let own = host.own.owner.incarnation;
+        let registered = host.metadata().and_then(|it| it.members().incarnation(host.own.me));
+        if self.eligibility == Eligibility::Wiped && registered == Some(own) {
+            // The earlier disk never took part in an election, or this one could not have registered.
+            self.eligibility = Eligibility::non_voting(own);
+            self.obstacle = None;
+        }
+        if !host.start_status.knows_of_cluster {
+            // A node that bootstraps with disks that are gone would have their successors replaced,
+            // which needs a quorum without them.
+            self.eligibility.expire(now, host.election_timeout());
+        }
         self.conclude_eligibility(host, now, out);
         let peers: Vec<_> = host
             .net
@@ -321,7 +333,7 @@ impl Repair {
         response: IncarnationResponse,
         out: &mut Vec<Action>,
     ) {
-        if self.eligibility.on_response(response) {
+        if self.eligibility.on_response(now, response) {
             return out.push(Action::Note(Note::NonVoting));
         }
         self.conclude_eligibility(host, now, out);

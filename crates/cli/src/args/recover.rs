@@ -90,6 +90,9 @@ pub(crate) struct RecoverKeyspaceArgs {
     /// token
     #[arg(long)]
     pub(crate) allow_weaker_acls: bool,
+    /// Use a backup of an encrypted cluster even if this cluster is not encrypted
+    #[arg(long)]
+    pub(crate) allow_plaintext: bool,
     #[command(flatten)]
     pub(crate) decryption: IdentityArgs,
     #[command(flatten)]
@@ -114,6 +117,9 @@ pub(crate) struct RecoverShardsArgs {
     /// Recreate a shard as empty if it has neither a replica nor a backup
     #[arg(long)]
     pub(crate) allow_missing_shards: bool,
+    /// Use a backup of an encrypted cluster even if this cluster is not encrypted
+    #[arg(long)]
+    pub(crate) allow_plaintext: bool,
     #[command(flatten)]
     pub(crate) decryption: IdentityArgs,
     #[command(flatten)]

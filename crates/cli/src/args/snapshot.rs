@@ -131,6 +131,9 @@ pub(crate) struct ExportArgs {
     /// dataDir and dataLogDir
     #[arg(long, value_name = "FILE")]
     pub(crate) zookeeper_config: Option<String>,
+    /// Export the data of an encrypted cluster, although ZooKeeper's files are not encrypted
+    #[arg(long)]
+    pub(crate) allow_plaintext: bool,
     #[command(flatten)]
     pub(crate) keys: KeyArgs,
 }

@@ -153,7 +153,7 @@ pub(super) struct EtcdContents {
     pub(super) machine: etcd::Machine,
     users: Users,
     had_users: bool,
-    from_encrypted: bool,
+    pub(crate) from_encrypted: bool,
 }
 
 pub(super) fn read_etcd(

@@ -41,6 +41,8 @@ pub struct SavedKeyspace {
     pub remarks: Vec<String>,
     /// The ID of the original cluster, or 0 for an etcd snapshot.
     pub cluster: u64,
+    /// Whether the original cluster was encrypted at rest.
+    pub from_encrypted: bool,
     /// The position of the last applied log entry in each group, by group ID.
     pub log_ends: BTreeMap<u64, wire::LogEnd>,
 }
@@ -140,9 +142,18 @@ impl SavedKeyspace {
             ..Default::default()
         };
         if is_etcd(&path) {
-            let Backup { parts, remarks, .. } =
-                read_etcd(&path, Selection::keys_only(), progress)?.backup;
-            return Ok(Self { path, identity, shape, parts, remarks, ..Self::default() });
+            let contents = read_etcd(&path, Selection::keys_only(), progress)?;
+            let Backup { parts, remarks, .. } = contents.backup;
+            let from_encrypted = contents.from_encrypted;
+            return Ok(Self {
+                path,
+                identity,
+                shape,
+                parts,
+                remarks,
+                from_encrypted,
+                ..Self::default()
+            });
         }
         let mut saved = Self { shape, ..Self::default() };
         let mut is_directory = false;
@@ -151,6 +162,7 @@ impl SavedKeyspace {
                 Found::Head(head) => {
                     is_directory = head.keyspace == DIRECTORY;
                     saved.cluster = head.cluster.0;
+                    saved.from_encrypted |= head.from_encrypted;
                     let end = log_end(head.place.ballot, head.place.index);
                     saved.log_ends.insert(head.keyspace.0, end);
                 }

@@ -47,16 +47,23 @@ pub fn export(
     source: &Path,
     others: &[PathBuf],
     master_keys: Option<&MasterKeys>,
+    allows_plaintext: bool,
     target: &[PathBuf; 2],
 ) -> Result<Exported, BackupFault> {
     let target = Directories::below(target);
     reject_used(&target)?;
     let mut remarks = Vec::new();
+    let mut is_encrypted = master_keys.is_some();
     let machine = if source.is_dir() || !others.is_empty() {
         read_directories(source, others, master_keys)?
     } else {
-        read_backup(source, &mut remarks)?
+        read_backup(source, &mut is_encrypted, &mut remarks)?
     };
+    if is_encrypted && !allows_plaintext {
+        let why = "the data is encrypted at rest, but ZooKeeper's files would not be\n  \
+                   try: add --allow-plaintext";
+        return Err(unfit(source, why));
+    }
     let export = machine.and_then(|it| Export::of(&it).transpose());
     let is_missing =
         || unfit(source, format!("no up-to-date copy of keyspace {ZOOKEEPER_KEYSPACE} was found"));
@@ -76,11 +83,13 @@ pub fn export(
 
 fn read_backup(
     path: &Path,
+    is_encrypted: &mut bool,
     remarks: &mut Vec<String>,
 ) -> Result<Option<GroupMachine>, BackupFault> {
     let mut tree = None;
     let select = |head: &backup::Head| head.service.filter(|it| *it == ServiceKind::ZooKeeper);
-    let backup = backup::read_states(path, None, select, |_, machine| {
+    let backup = backup::read_states(path, None, select, |head, machine| {
+        *is_encrypted = head.from_encrypted;
         tree = Some(machine);
         Ok(())
     })?;

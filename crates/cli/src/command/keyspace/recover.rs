@@ -62,6 +62,9 @@ pub(in crate::command) async fn run(
     check_logs_are_read(status, old)?;
     let saved =
         args.from.as_ref().map(|path| find(path, &args.decryption, name, name)).transpose()?;
+    if let Some(saved) = &saved {
+        super::restore::reject_plaintext(saved, args.allow_plaintext, context).await?;
+    }
     let header = context.client.send(MemberListRequest::default()).await?.header;
     let cluster = header.map_or(0, |it| it.cluster_id);
     let is_foreign = saved.as_ref().is_some_and(|it| it.cluster != cluster);

@@ -6,7 +6,7 @@ use super::rebuild::{
 };
 use crate::args::{IdentityArgs, LossArgs, RecoverKeyspaceArgs};
 use crate::command::consul::policy::allows_by_default;
-use crate::command::context::ClientContext;
+use crate::command::context::{ClientContext, KNOWN_KEYSPACES};
 use crate::command::snapshot::{fault::failure, restore::progress};
 use crate::failure::Failure;
 use client::own::exposure::Level;
@@ -34,6 +34,7 @@ pub(in crate::command) async fn run(
     }
     let saved = find(&args.from, &args.decryption, &args.name, name)?;
     require_complete(&saved, &args.name)?;
+    reject_plaintext(&saved, args.allow_plaintext, context).await?;
     let scope = UploadScope { past: past(args, &saved)?, only: None };
     let status = status_after_elections(name, context).await?;
     let old = status.keyspace(name);
@@ -90,6 +91,24 @@ pub(in crate::command) async fn run(
         return check_space(&order, &status, context).await;
     }
     execute(order, &status, context).await
+}
+
+/// Fails if the data of an encrypted cluster would be stored in plaintext without the user's consent.
+pub(super) async fn reject_plaintext(
+    saved: &SavedKeyspace,
+    is_allowed: bool,
+    context: &ClientContext,
+) -> Result<(), Failure> {
+    if !saved.from_encrypted || is_allowed {
+        return Ok(());
+    }
+    match context.client.send(KNOWN_KEYSPACES).await?.encryption {
+        Some(it) if it.master_key != 0 => Ok(()),
+        _ => Err(Failure::error(
+            "nothing was changed: the backup is from a cluster that encrypts its data at rest, but \
+             this one does not\n  try: encrypt this cluster first, or add --allow-plaintext",
+        )),
+    }
 }
 
 /// Fails if the backup lacks a shard of the keyspace `name`.

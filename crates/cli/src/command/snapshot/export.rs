@@ -33,7 +33,7 @@ pub(in crate::command) fn run(args: &ExportArgs) -> Result<(), Failure> {
     let others = args.sources.get(1..).unwrap_or_default();
     let keys = args.keys.load(&ProcessEnv).map_err(Failure::error)?;
     let Exported { file, znodes, hash, remarks } =
-        export(source, others, keys.as_ref(), &target).map_err(failure)?;
+        export(source, others, keys.as_ref(), args.allow_plaintext, &target).map_err(failure)?;
     write(format!("Exported {znodes} znodes to {} (hash {hash:016x})\n", file.display()))?;
     remarks.iter().for_each(|remark| note!("{remark}"));
     note!(

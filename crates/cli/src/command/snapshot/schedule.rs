@@ -74,9 +74,10 @@ pub(super) async fn run(args: &ScheduleArgs, context: &ClientContext) -> Result<
     }
 }
 
-/// Saves backups on schedule. With `--every`, only returns if no retry could succeed.
+/// Saves backups on schedule. With `--every`, only returns if the first backup is refused.
 async fn repeat(args: &ScheduleArgs, context: &ClientContext) -> Result<(), Failure> {
     let mut retry = RETRY;
+    let mut has_saved = false;
     // A complete backup whose upload failed. Retry it instead of taking a new one, which would
     // cause older backups to be pruned.
     let mut unsent: Option<(StoredBackup, Instant)> = None;
@@ -104,7 +105,9 @@ async fn repeat(args: &ScheduleArgs, context: &ClientContext) -> Result<(), Fail
             }
             Err(why) => Err(why),
         };
-        let is_refused = outcome.as_ref().is_err_and(Failure::needs_other_arguments);
+        // A later refusal is caused by a change to the cluster, which may be temporary.
+        let is_refused = !has_saved && outcome.as_ref().is_err_and(Failure::needs_other_arguments);
+        has_saved |= outcome.is_ok();
         let Some(every) = args.every.filter(|_| !is_refused) else { return write(outcome?) };
         let next =
             if outcome.is_ok() { due_from + every } else { (due_from + every).min(began + retry) };
@@ -146,6 +149,7 @@ async fn store(args: &ScheduleArgs, context: &ClientContext) -> Result<StoredBac
                     .for_each(|it| drop(fs::remove_file(&it.path)));
                 best = Ok(saved);
             }
+            (Err(why), Err(_)) if why.needs_other_arguments() => return Err(why),
             (Err(why), Err(_)) => best = Err(why),
             (Err(_), Ok(_)) => {}
         }

@@ -47,6 +47,31 @@ fn a_plaintext_backup_of_an_encrypted_cluster_needs_consent() {
 }
 
 #[test]
+fn the_data_of_an_encrypted_cluster_is_only_exported_or_uploaded_in_plaintext_with_consent() {
+    let machine = Machine::new("defaults-upload");
+    let [port] = ports();
+    let key = KeyFile::new("defaults-upload");
+    let node =
+        machine.start(&[&key.flag(), &format!("--listen-zookeeper-urls=tcp://127.0.0.1:{port}")]);
+    Client::connect(port, 0, None).create("/secret", "1", 0).unwrap();
+    machine.as_administrator("snapshot save backup --allow-plaintext").ok();
+    let upload = "recover keyspace default --from=backup --as=copy --yes";
+    machine.as_administrator(upload).ok();
+    drop(node);
+    for source in ["backup".to_owned(), format!("data {}", key.flag())] {
+        let export = format!("snapshot export {source} --into=zookeeper");
+        assert_fails(machine.as_stranger(&export), "--allow-plaintext");
+        assert!(!machine.home.join("zookeeper").exists());
+        machine.as_stranger(&format!("{export} --allow-plaintext")).ok();
+        fs::remove_dir_all(machine.home.join("zookeeper")).unwrap();
+    }
+    fs::remove_dir_all(machine.home.join("data")).unwrap();
+    let _node = machine.start(&[]);
+    assert_fails(machine.as_stranger(upload), "--allow-plaintext");
+    machine.as_stranger(&format!("{upload} --allow-plaintext")).ok();
+}
+
+#[test]
 fn a_backup_of_only_the_default_keyspace_of_a_closed_cluster_restores_as_closed() {
     let machine = Machine::new("defaults-closed");
     let node = machine.start(&[ZOOKEEPER]);

@@ -60,11 +60,7 @@ pub(in crate::command) async fn run(
     check_settled(status, old)?;
     check_unresponsive(status, old)?;
     check_logs_are_read(status, old)?;
-    let saved =
-        args.from.as_ref().map(|path| find(path, &args.decryption, name, name)).transpose()?;
-    if let Some(saved) = &saved {
-        super::restore::reject_plaintext(saved, args.allow_plaintext, context).await?;
-    }
+    let saved = find_backup(args, context).await?;
     let header = context.client.send(MemberListRequest::default()).await?.header;
     let cluster = header.map_or(0, |it| it.cluster_id);
     let is_foreign = saved.as_ref().is_some_and(|it| it.cluster != cluster);
@@ -121,6 +117,17 @@ pub(in crate::command) async fn run(
     let outcome = execute(order, status, context).await;
     report_removal(&missing, status, context).await;
     outcome
+}
+
+/// Returns the keyspace in the backup that `--from` names, if any.
+async fn find_backup(
+    args: &RecoverShardsArgs,
+    context: &ClientContext,
+) -> Result<Option<SavedKeyspace>, Failure> {
+    let Some(path) = &args.from else { return Ok(None) };
+    let saved = find(path, &args.decryption, &args.name, &args.name)?;
+    super::restore::reject_plaintext(&saved, args.allow_plaintext, context).await?;
+    Ok(Some(saved))
 }
 
 /// Fails if a member may have newer entries of a lost shard than it can report.

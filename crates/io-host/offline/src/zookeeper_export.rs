@@ -53,7 +53,8 @@ pub fn export(
     let target = Directories::below(target);
     reject_used(&target)?;
     let mut remarks = Vec::new();
-    let mut is_encrypted = master_keys.is_some();
+    let has_keys = |it: &Path| data_dir::files_in(it).join(node::lane::boot::KEY_FILE).exists();
+    let mut is_encrypted = has_keys(source) || others.iter().any(|it| has_keys(it));
     let machine = if source.is_dir() || !others.is_empty() {
         read_directories(source, others, master_keys)?
     } else {

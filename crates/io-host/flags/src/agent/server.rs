@@ -118,7 +118,8 @@ fn resolve(
     settings.of_consul.insert("data-dir", data_dir.display().to_string());
     let mut config = crate::resolve::resolve(&settings)?.config;
     variables::reject_unsupported(&ProcessEnv)?;
-    crate::sources::settings::variables::check(&ProcessEnv).check()?;
+    crate::sources::settings::variables::check(&ProcessEnv, crate::program::Program::Consul)
+        .check()?;
     config.trusts_network = is_network_trusted();
     if network.is_secure
         && config.consul.listen.iter().any(|it| it.secure)

@@ -278,7 +278,7 @@ impl<'a> Settings<'a> {
                 );
             }
         }
-        notices.extend(variables::check(self.environment));
+        notices.extend(variables::check(self.environment, self.program));
         notices
     }
 

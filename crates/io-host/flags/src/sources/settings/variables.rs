@@ -14,7 +14,7 @@ const OWN_PREFIX: &str = "TRIMARAN_";
 const ETCD_PREFIX: &str = "ETCD_";
 
 /// Returns notices for the variables that match no flag.
-pub(crate) fn check(environment: &dyn Environment) -> Notices {
+pub(crate) fn check(environment: &dyn Environment, program: Program) -> Notices {
     let command = ServerArgs::command();
     let flags = command.get_arguments().filter_map(clap::Arg::get_long);
     // `--init` must be given deliberately, so it has no variable.
@@ -30,7 +30,8 @@ pub(crate) fn check(environment: &dyn Environment) -> Notices {
         let why = "this environment variable does not match any flag";
         let protects = table::is_about_a_secret(&as_flag);
         // As `etcd`, the server may be started by a script that uses the variable.
-        let is_strict = prefix == OWN_PREFIX || protects && Program::current() != Program::Etcd;
+        let is_for_script = program == Program::Etcd && name == "ETCD_ROOT_PASSWORD";
+        let is_strict = prefix == OWN_PREFIX || protects && !is_for_script;
         match (prefix, meant) {
             (_, Some(meant)) if meant == name => {}
             _ if !protects && environment.get(&name).is_none() => {}
@@ -47,9 +48,7 @@ pub(crate) fn check(environment: &dyn Environment) -> Notices {
                 notices.reject(name, why, &hint);
             }
             (_, Some(meant)) => notices.warn(name, why, &format!("rename it to {meant}")),
-            (_, None) if protects => {
-                notices.warn(name, why, "use --root-password-file or --encryption-key-file")
-            }
+            (_, None) if is_for_script => notices.warn(name, why, "use --root-password-file"),
             (_, None) => notices.add(name, Treatment::Ignored("etcd also ignores this variable")),
         }
     }
@@ -61,7 +60,10 @@ pub(crate) fn check(environment: &dyn Environment) -> Notices {
 pub(crate) fn check_secrets(environment: &dyn Environment) -> Notices {
     let mut names = environment.names();
     names.retain(|it| it.starts_with(OWN_PREFIX) && table::is_about_a_secret(it));
-    check(&FixedEnv(&Vec::from_iter(names.iter().map(|it| (it.as_str(), "set")))))
+    check(
+        &FixedEnv(&Vec::from_iter(names.iter().map(|it| (it.as_str(), "set")))),
+        Program::Trimaran,
+    )
 }
 
 /// Returns true if another of our commands uses the variable, or if Kubernetes has derived it from
@@ -95,7 +97,7 @@ mod tests {
             ("TRIMARAN_CLIENT_PORT", "unset it"),
             ("TRIMARAN_INIT", "unset it"),
         ] {
-            let error = check(&FixedEnv(&[(name, "1")])).check().unwrap_err();
+            let error = check(&FixedEnv(&[(name, "1")]), Program::Trimaran).check().unwrap_err();
             assert!(error.contains(name) && error.contains(hint), "{error}");
         }
     }
@@ -112,6 +114,6 @@ mod tests {
             ("TRIMARAN_EU_PORT_2379_TCP_PROTO", "tcp"),
             ("ETCD_VERSION", "3"),
         ];
-        assert_eq!(check(&FixedEnv(&variables)).check(), Ok(()));
+        assert_eq!(check(&FixedEnv(&variables), Program::Trimaran).check(), Ok(()));
     }
 }

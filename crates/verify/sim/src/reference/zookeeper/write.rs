@@ -76,7 +76,12 @@ impl ZooKeeperModel {
         while created(authority) > Some(quota) {
             authority = parent_of(authority);
         }
-        authority != top && self.open(authority, caller, ADMIN).is_ok()
+        let admins = |path: &str| {
+            let acls = self.znodes.get(path).into_iter().flat_map(|it| it.acls.iter());
+            Vec::from_iter(acls.filter(|it| it.permissions & ADMIN != 0).map(|it| &it.identity))
+        };
+        let is_backed = admins(&path).iter().any(|it| admins(authority).contains(it));
+        authority != top && (!is_backed || self.open(authority, caller, ADMIN).is_ok())
     }
 
     fn run(&mut self, writer: &Writer<'_>, op: &Op) -> Result<Outcome, Code> {

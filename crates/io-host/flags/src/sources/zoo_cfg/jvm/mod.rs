@@ -188,8 +188,8 @@ impl Launch<'_> {
     /// read.
     fn report_script_variables(&self, notices: &mut Notices, is_set: impl Fn(&str, &str) -> bool) {
         for name in self.environment.names() {
-            let mut properties =
-                script_properties(&name, &self.environment.get(&name).unwrap_or_default());
+            let Some(value) = self.environment.get(&name) else { continue };
+            let mut properties = script_properties(&name, &value);
             properties.retain(|key, value| !is_set(key, value));
             for (key, value) in properties {
                 let setting = format!("{key} in {name}");

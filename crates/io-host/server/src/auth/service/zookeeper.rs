@@ -241,8 +241,12 @@ pub(crate) async fn knows_user_identities(dispatcher: &Dispatcher) -> bool {
     !matches!(response, Ok(Response::Versions(it)) if it.cluster < model::Version::V4)
 }
 
-/// Returns true if this node knows of a user with this name and a password.
-async fn is_user(dispatcher: &Dispatcher, name: &str) -> bool {
+/// Returns true if a user with this name may have a password. The local copy of the users can lag, so it
+/// is only consulted while authentication is disabled, when logins must not need a quorum.
+async fn may_be_user(dispatcher: &Dispatcher, name: &str) -> bool {
+    if dispatcher.gate.requires_users() {
+        return true;
+    }
     let login = Body::Read(StateQuery::Users(UsersQuery::Password(name.to_owned().into())));
     let response = execute(dispatcher, KeyspaceId::DEFAULT, login, Consistency::EVENTUAL).await;
     matches!(response, Ok(Response::Users(Ok(UsersResponse::Login { password: Some(_), .. }))))
@@ -263,7 +267,7 @@ pub(crate) async fn log_in(
     // A user's password must be recognized even if the client does not need to log in with it.
     let has_password = matches!(proof, Proof::Password(_));
     if !(dispatcher.gate.is_unauthenticated(call)
-        || has_password && is_user(dispatcher, &name).await)
+        || has_password && may_be_user(dispatcher, &name).await)
     {
         return Ok(None);
     }

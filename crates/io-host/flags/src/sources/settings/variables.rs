@@ -1,7 +1,8 @@
 //! Checks the names of a server's environment variables.
 //!
 //! A misspelled or invented `TRIMARAN_` variable is often meant to protect the server, so it is an
-//! error. Container images set many `ETCD_` variables of their own, so those are only reported.
+//! error. Container images set many `ETCD_` variables of their own, so those are only reported, unless
+//! they refer to the root password or the master key.
 
 use crate::env::{Environment, FixedEnv, OTHER_COMMANDS_OPTIONS, variable};
 use crate::program::Program;

@@ -17,7 +17,8 @@ gates.
 
 Values that do not enable anything, such as `false`, `--proxy off` or `--logger zap`, are always
 accepted without a warning. Unknown keys and environment variables that look misspelled produce a
-warning. `allowed-cn` and `allowed-hostname` are not supported for clients.";
+warning. `allowed-cn` and `allowed-hostname` are not supported for clients. Unknown settings that
+refer to the root password or an encryption key [prevent startup](security.md#startup-checks).";
 
 const ZOOKEEPER: &str = "# ZooKeeper settings
 

@@ -290,6 +290,19 @@ impl Agent {
         Ok(if has_news { Ticket(self.reconciler.last_ticket()) } else { Ticket::default() })
     }
 
+    /// Returns the checks that a change could remove or make critical, which would end the sessions
+    /// that depend on them.
+    #[must_use]
+    pub fn checks_at_risk(&self, change: &Change) -> Vec<String> {
+        self.registry.checks_at_risk(change)
+    }
+
+    /// Like [`Self::checks_at_risk`], for an update that makes a check critical.
+    #[must_use]
+    pub fn checks_at_risk_of_failure(&self, id: &String) -> Vec<String> {
+        self.registry.with_siblings(id)
+    }
+
     /// Returns the status of the check with this ID, if it exists.
     #[must_use]
     pub fn status(&self, id: &str) -> Option<Health> {

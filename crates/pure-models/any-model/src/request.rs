@@ -184,6 +184,10 @@ impl contract::Query for Query {
         each!(Query(it) = self => it.since())
     }
 
+    fn confine(&mut self, writable: &mut dyn FnMut() -> Vec<model::KeyRange>) {
+        each!(Query(it) = self => it.confine(writable));
+    }
+
     fn downgrade(&self, version: Version) -> Option<Self> {
         each!(Query(it) = self => it.downgrade(version).map(Self::from))
     }

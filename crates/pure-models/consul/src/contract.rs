@@ -165,6 +165,10 @@ fn whole_node(name: &str, access: Access) -> Need<'static> {
     below(on_node(name, ""), access)
 }
 
+fn row_ranges(ranges: Vec<KeyRange>) -> Vec<RowRange> {
+    ranges.into_iter().map(RowRange::from).collect()
+}
+
 impl Op {
     fn each_need(&self, need: &mut dyn FnMut(Need)) {
         need(self.need());
@@ -297,26 +301,21 @@ impl contract::Command for Command {
     }
 
     fn confine(&mut self, writable: &mut dyn FnMut() -> Vec<KeyRange>) {
-        // An agent's reports are exempt, since a session is meant to end when its check fails.
         let affects_sessions = match &self.action {
             Action::Txn { ops, .. } => ops.iter().any(|op| {
                 op.verb == Verb::Lock
                     || op.verb.writes() && !matches!(op.target, Target::Pair { .. })
             }),
             Action::DestroySession(_)
+            | Action::Enroll(_)
             | Action::Replace(_)
+            | Action::Heartbeat { .. }
+            | Action::Reconcile { .. }
             | Action::Leave(_)
             | Action::ForceLeave { .. } => true,
             _ => false,
         };
-        let range = |keys| match keys {
-            KeyRange::One(start) => {
-                RowRange { end: Some([&start[..], &[0]].concat().into()), start }
-            }
-            KeyRange::From(start) => RowRange { start, end: None },
-            KeyRange::Span { start, end } => RowRange { start, end: Some(end) },
-        };
-        self.writable = affects_sessions.then(|| writable().into_iter().map(range).collect());
+        self.writable = affects_sessions.then(|| row_ranges(writable()));
     }
 
     fn since(&self) -> Version {
@@ -428,7 +427,10 @@ impl Operation for Query {
             Read::Agent(node)
             | Read::Presence(node)
             | Read::PresenceAndBoot(node)
+            | Read::MayFailChecks { node, .. }
             | Read::OwnRights { node, writes: true } => whole_node(node, Access::WRITE),
+            // An agent can be made to leave, or to send its tokens elsewhere.
+            Read::MayControlAgent => Need::Root,
             Read::Events => below(key::EVENTS, Access::READ),
             Read::Tokens(_) | Read::Policies | Read::Roles | Read::DefaultPolicy => {
                 below(ACL, Access::READ)
@@ -449,7 +451,17 @@ impl contract::Query for Query {
     type Response = Response;
 
     fn since(&self) -> Version {
-        if matches!(self.read, Read::PresenceAndBoot(_)) { Version::V3 } else { Version::V1 }
+        match self.read {
+            Read::MayFailChecks { .. } | Read::MayControlAgent => Version::V4,
+            Read::PresenceAndBoot(_) => Version::V3,
+            _ => Version::V1,
+        }
+    }
+
+    fn confine(&mut self, ranges: &mut dyn FnMut() -> Vec<KeyRange>) {
+        if let Read::MayFailChecks { writable, .. } = &mut self.read {
+            *writable = Some(row_ranges(ranges()));
+        }
     }
 
     fn session(&self) -> Option<SessionQuery> {

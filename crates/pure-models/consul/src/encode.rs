@@ -208,6 +208,7 @@ variants! { Read {
     18 => Presence(node), 19 => Renew(timer), 20 => Agents,
     21 => InstancesUnless(name, index), 22 => Keys(prefix), 23 => InstancesWithoutChecks(name),
     24 => InstancesWithOwnChecks(name), 25 => OwnRights { node, writes }, 26 => PresenceAndBoot(node),
+    27 => MayFailChecks { node, checks, writable }, 28 => MayControlAgent,
     30 => Roles, 31 => DefaultPolicy,
 } }
 

@@ -10,6 +10,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use base::Revision;
 use bytes::Bytes;
+use model::KeyRange;
 
 /// A write request, which is applied atomically.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -33,6 +34,16 @@ pub struct RowRange {
     pub start: Bytes,
     /// The first key after the range, or `None` if it has no end.
     pub end: Option<Bytes>,
+}
+
+impl From<KeyRange> for RowRange {
+    fn from(keys: KeyRange) -> Self {
+        match keys {
+            KeyRange::One(start) => Self { end: Some([&start[..], &[0]].concat().into()), start },
+            KeyRange::From(start) => Self { start, end: None },
+            KeyRange::Span { start, end } => Self { start, end: Some(end) },
+        }
+    }
 }
 
 impl RowRange {
@@ -247,6 +258,16 @@ pub enum Read {
         node: String,
         writes: bool,
     },
+    /// Checks that a Trimaran user may end the sessions that depend on these checks, which the
+    /// node's agent would do with its own permissions. Returns no rows.
+    MayFailChecks {
+        node: String,
+        checks: Vec<String>,
+        /// See [`Command::writable`].
+        writable: Option<Vec<RowRange>>,
+    },
+    /// Checks that a Trimaran user may control an agent process. Returns no rows.
+    MayControlAgent,
     /// The user events, oldest first.
     Events,
     /// The rows of the caller's [`crate::Permit`].

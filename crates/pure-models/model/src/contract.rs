@@ -139,6 +139,9 @@ pub trait Query: Operation {
         Version::V1
     }
 
+    /// Like [`Command::confine`], for a query that checks whether its caller may cause a change.
+    fn confine(&mut self, _writable: &mut dyn FnMut() -> Vec<KeyRange>) {}
+
     /// Returns the query to send to other nodes instead of this one, if they may be unable to
     /// decode it at this cluster version. Its response must contain everything that this query
     /// returns.

@@ -1,11 +1,14 @@
 //! Access control lists (ACLs), and the identities that they are checked against.
 
 use alloc::sync::Arc;
+use base::checksum::content_id;
 use bytes::Bytes;
 use core::net::IpAddr;
 
 /// The accounted memory of an ACL entry in bytes, excluding its ID.
 const ENTRY_COST: usize = 48;
+/// The length of the salt in a [`Scheme::SaltedDigest`].
+const SALT_BYTES: usize = 16;
 
 /// The permission bits in [`Acl::permissions`].
 pub mod permission {
@@ -36,6 +39,8 @@ pub enum Scheme {
     Sasl,
     /// The subject of a client certificate.
     X509,
+    /// A [`Scheme::Digest`] that is not revealed. See [`Identity::salted`].
+    SaltedDigest,
     /// The superuser, which passes every check. It cannot be used in an ACL.
     Super,
 }
@@ -83,12 +88,31 @@ impl Identity {
             Scheme::Digest => self.id.iter().filter(|byte| **byte == b':').count() == 1,
             Scheme::Ip => network(&self.id).is_some(),
             Scheme::Sasl | Scheme::X509 => !self.id.is_empty(),
-            Scheme::Super => false,
+            Scheme::SaltedDigest | Scheme::Super => false,
         }
+    }
+
+    /// Returns an identity that matches the same ACL entries as this digest, and can be written to
+    /// the log in its place. It cannot be used in an ACL.
+    ///
+    /// Its ID is the user name, a colon, the salt, and a hash of the salt and the digest.
+    #[must_use]
+    pub fn salted(&self, salt: &[u8; SALT_BYTES]) -> Self {
+        let hash = content_id(&[salt, &self.id[..]].concat());
+        Self { scheme: Scheme::SaltedDigest, id: [self.user(), salt, &hash.0].concat().into() }
+    }
+
+    /// Returns the user name of a digest, including the colon.
+    fn user(&self) -> &[u8] {
+        self.id.split_inclusive(|byte| *byte == b':').next().unwrap_or_default()
     }
 
     fn includes(&self, caller: &Self) -> bool {
         match self.scheme {
+            Scheme::Digest if caller.scheme == Scheme::SaltedDigest => {
+                let salt = caller.id.strip_prefix(self.user()).and_then(<[u8]>::first_chunk);
+                salt.is_some_and(|it| self.salted(it) == *caller)
+            }
             _ if self.scheme != caller.scheme => false,
             Scheme::Ip => {
                 network(&self.id).zip(network(&caller.id)).is_some_and(|((net, bits), (own, _))| {

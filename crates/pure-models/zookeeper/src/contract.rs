@@ -1,5 +1,6 @@
 //! Implements the [`model::contract`] traits for the ZooKeeper data model.
 
+use crate::acl::{Identity, Scheme};
 use crate::path::Path;
 use crate::request::{Command, Mode, Op, Query, Read, WatchKind};
 use crate::response::{Change, Code, Outcome, Response};
@@ -148,6 +149,12 @@ fn need_span(need: &mut dyn FnMut(Need), stem: &[u8], [first, end]: [&[u8]; 2], 
     need(Need::Keys(Cow::Owned(KeyRange::Span { start, end }), access));
 }
 
+/// Returns the cluster version that introduced the newest of these identities' schemes.
+fn since(credentials: &[Identity]) -> Version {
+    let is_salted = credentials.iter().any(|it| it.scheme == Scheme::SaltedDigest);
+    if is_salted { Version::V4 } else { Version::V1 }
+}
+
 impl Operation for Command {
     fn each_need(&self, need: &mut dyn FnMut(Need)) {
         if !matches!(
@@ -227,7 +234,9 @@ impl contract::Command for Command {
             | Op::Fail { .. } => Version::V1,
         };
         match self {
-            Self::Write { .. } => self.ops().map(of_op).fold(Version::V1, Version::max),
+            Self::Write { credentials, .. } => {
+                self.ops().map(of_op).fold(since(credentials), Version::max)
+            }
             Self::WriteQuotas { .. } => self.ops().map(of_op).fold(Version::V3, Version::max),
             Self::WriteQuotasV4 { .. } => self.ops().map(of_op).fold(Version::V4, Version::max),
             Self::Connect { .. }
@@ -337,6 +346,10 @@ impl Operation for Query {
 
 impl contract::Query for Query {
     type Response = Response;
+
+    fn since(&self) -> Version {
+        if let Self::Read { credentials, .. } = self { since(credentials) } else { Version::V1 }
+    }
 
     fn session(&self) -> Option<SessionQuery> {
         if let Self::Renew { id } = *self { Some(SessionQuery { id, renew: true }) } else { None }

@@ -36,7 +36,7 @@ record! {
     Stat { czxid, mzxid, ctime, mtime, version, cversion, aversion, ephemeral_owner, data_length, num_children, pzxid }
 }
 
-variants! { Scheme { 1 => World, 2 => Digest, 3 => Ip, 4 => Sasl, 5 => X509, 6 => Super } }
+variants! { Scheme { 1 => World, 2 => Digest, 3 => Ip, 4 => Sasl, 5 => X509, 6 => Super, 7 => SaltedDigest } }
 variants! { Mode { 1 => Persistent, 2 => Ephemeral, 3 => Container, 4 => Ttl { ms } } }
 variants! { WatchKind { 1 => Data, 2 => Exists, 3 => Children, 4 => Persistent, 5 => Recursive } }
 variants! { Event { 1 => Created, 2 => Deleted, 3 => Data, 4 => Children, 5 => Other, 6 => Detached { id } } }

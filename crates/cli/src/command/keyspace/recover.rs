@@ -60,7 +60,7 @@ pub(in crate::command) async fn run(
     check_settled(status, old)?;
     check_unresponsive(status, old)?;
     check_logs_are_read(status, old)?;
-    let saved = find_backup(args, context).await?;
+    let saved = find_backup(args, status)?;
     let header = context.client.send(MemberListRequest::default()).await?.header;
     let cluster = header.map_or(0, |it| it.cluster_id);
     let is_foreign = saved.as_ref().is_some_and(|it| it.cluster != cluster);
@@ -120,13 +120,13 @@ pub(in crate::command) async fn run(
 }
 
 /// Returns the keyspace in the backup that `--from` names, if any.
-async fn find_backup(
+fn find_backup(
     args: &RecoverShardsArgs,
-    context: &ClientContext,
+    status: &ClusterStatus,
 ) -> Result<Option<SavedKeyspace>, Failure> {
     let Some(path) = &args.from else { return Ok(None) };
     let saved = find(path, &args.decryption, &args.name, &args.name)?;
-    super::restore::reject_plaintext(&saved, args.allow_plaintext, context).await?;
+    super::restore::reject_plaintext(&saved, args.allow_plaintext, status)?;
     Ok(Some(saved))
 }
 

@@ -6,7 +6,7 @@ use super::rebuild::{
 };
 use crate::args::{IdentityArgs, LossArgs, RecoverKeyspaceArgs};
 use crate::command::consul::policy::allows_by_default;
-use crate::command::context::{ClientContext, KNOWN_KEYSPACES};
+use crate::command::context::{ClientContext};
 use crate::command::snapshot::{fault::failure, restore::progress};
 use crate::failure::Failure;
 use client::own::exposure::Level;
@@ -34,9 +34,9 @@ pub(in crate::command) async fn run(
     }
     let saved = find(&args.from, &args.decryption, &args.name, name)?;
     require_complete(&saved, &args.name)?;
-    reject_plaintext(&saved, args.allow_plaintext, context).await?;
     let scope = UploadScope { past: past(args, &saved)?, only: None };
     let status = status_after_elections(name, context).await?;
+    reject_plaintext(&saved, args.allow_plaintext, &status)?;
     let old = status.keyspace(name);
     old.map(|it| require_leaders(&status, it)).transpose()?;
     let mut shape = shape_of(old.unwrap_or(&saved.shape));
@@ -94,21 +94,20 @@ pub(in crate::command) async fn run(
 }
 
 /// Fails if the data of an encrypted cluster would be stored in plaintext without the user's consent.
-pub(super) async fn reject_plaintext(
+pub(super) fn reject_plaintext(
     saved: &SavedKeyspace,
     is_allowed: bool,
-    context: &ClientContext,
+    status: &diagnosis::cluster_status::ClusterStatus,
 ) -> Result<(), Failure> {
-    if !saved.from_encrypted || is_allowed {
+    let mut reported = status.encryption.values();
+    let is_encrypted = reported.len() > 0 && reported.all(|it| it.master_key != 0);
+    if !saved.from_encrypted || is_allowed || is_encrypted {
         return Ok(());
     }
-    match context.client.send(KNOWN_KEYSPACES).await?.encryption {
-        Some(it) if it.master_key != 0 => Ok(()),
-        _ => Err(Failure::error(
-            "nothing was changed: the backup is from a cluster that encrypts its data at rest, but \
-             this one does not\n  try: encrypt this cluster first, or add --allow-plaintext",
-        )),
-    }
+    Err(Failure::error(
+        "nothing was changed: the backup is from a cluster that encrypts its data at rest, but not \
+         all members of this one do\n  try: encrypt this cluster first, or add --allow-plaintext",
+    ))
 }
 
 /// Fails if the backup lacks a shard of the keyspace `name`.

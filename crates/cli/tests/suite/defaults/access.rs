@@ -2,6 +2,7 @@
 
 use super::assert_fails;
 use crate::closed::Machine;
+use crate::harness::agent::Agent;
 use crate::harness::consul::Response;
 use crate::harness::http::Request;
 use crate::harness::zookeeper::{Client, string};
@@ -112,6 +113,78 @@ fn setting_the_same_password_keeps_tokens_and_a_new_one_makes_watches_log_in_aga
     watch.until("resumed");
 }
 
+/// Enables authentication, with a user `shop` who may write the catalog, sessions and its own keys.
+/// Returns the login tokens of `root` and `shop`.
+fn enable_shop(machine: &Machine) -> [String; 2] {
+    for line in ["ctl user add shop:pw", "ctl role add shop", "ctl user grant-role shop shop"] {
+        machine.as_administrator(line).ok();
+    }
+    for prefix in ["key/shop/", "session/", "catalog/"] {
+        let grant =
+            format!("--keyspace=consul ctl role grant-permission shop readwrite {prefix} --prefix");
+        machine.as_administrator(&grant).ok();
+    }
+    machine.enable_users();
+    ["root", "shop"].map(|it| login_token(machine, it))
+}
+
+#[test]
+fn a_user_cannot_borrow_the_permissions_of_an_agent() {
+    let machine = Machine::new("defaults-agents");
+    let [port] = ports();
+    let _node =
+        machine.start_protected(&[&format!("--listen-consul-urls=http://127.0.0.1:{port}")]);
+    machine.as_administrator("keyspace create consul").ok();
+    let [root, shop] = enable_shop(&machine);
+    let management = consul(port, &root, "PUT /v1/acl/bootstrap", "").json();
+    let mut agent = Agent::new("defaults-agents", &machine.url);
+    let tokens = format!("acl {{ tokens {{ agent = {} }} }}", management["SecretID"]);
+    agent.write("conf/acl.hcl", &tokens);
+    agent.start();
+
+    for port in [port, agent.http] {
+        let status = |token: &str, path: &str, body: &str| {
+            consul(port, token, &format!("PUT /v1/agent/{path}"), body).status
+        };
+        for (token, name) in [(&root, "bank"), (&shop, "shop")] {
+            let check = r#"{"TTL":"1h","Status":"passing"}"#;
+            let service = format!(r#"{{"Name":"{name}","Check":{check}}}"#);
+            assert_eq!(status(token, "service/register", &service), 200);
+            let session = format!(r#"{{"ServiceChecks":[{{"ID":"service:{name}"}}]}}"#);
+            let id = consul(port, token, "PUT /v1/session/create", &session).json()["ID"].clone();
+            let lock = format!("PUT /v1/kv/{name}/{port}?acquire={}", id.as_str().unwrap());
+            assert_eq!(consul(port, token, &lock, "").json(), true);
+        }
+        for (path, body) in [
+            ("check/fail/service:bank", ""),
+            ("check/update/service:bank", r#"{"Status":"critical"}"#),
+            ("check/deregister/service:bank", ""),
+            ("service/deregister/bank", ""),
+            ("service/register?replace-existing-checks=true", r#"{"Name":"bank"}"#),
+            ("check/register", r#"{"Name":"x","ID":"service:bank","TTL":"1s"}"#),
+            (
+                "check/register",
+                r#"{"Name":"x","ServiceID":"bank","TTL":"1s","DeregisterCriticalServiceAfter":"1m"}"#,
+            ),
+            ("leave", ""),
+            ("token/default", r#"{"Token":"x"}"#),
+        ] {
+            assert_eq!(status(&shop, path, body), 403, "{path} {body}");
+        }
+        let is_held = |name| {
+            let pairs = consul(port, &root, &format!("GET /v1/kv/{name}/{port}"), "").json();
+            pairs[0]["Session"].is_string()
+        };
+        assert_eq!(status(&shop, "check/pass/service:bank", ""), 200);
+        assert_eq!(status(&shop, "check/fail/service:shop", ""), 200);
+        wait_until("the user's own session has ended", || !is_held("shop"));
+        assert!(is_held("bank"));
+        assert_eq!(status(&root, "reload", ""), 200);
+        assert_eq!(status(&root, "service/deregister/bank", ""), 200);
+        wait_until("root has ended its session", || !is_held("bank"));
+    }
+}
+
 #[test]
 fn a_user_cannot_end_a_session_whose_keys_it_cannot_write() {
     let machine = Machine::new("defaults-sessions");
@@ -124,16 +197,7 @@ fn a_user_cannot_end_a_session_whose_keys_it_cannot_write() {
         "PUT /v1/catalog/register",
         r#"{"Node":"host","Address":"127.0.0.1","Check":{"CheckID":"up","Name":"up","Status":"passing"}}"#,
     );
-    for line in ["ctl user add shop:pw", "ctl role add shop", "ctl user grant-role shop shop"] {
-        machine.as_administrator(line).ok();
-    }
-    for prefix in ["key/shop/", "session/", "catalog/"] {
-        let grant =
-            format!("--keyspace=consul ctl role grant-permission shop readwrite {prefix} --prefix");
-        machine.as_administrator(&grant).ok();
-    }
-    machine.enable_users();
-    let [root, shop] = ["root", "shop"].map(|it| login_token(&machine, it));
+    let [root, shop] = enable_shop(&machine);
     let lock = |token: &str, key: &str| {
         let session = r#"{"Node":"host","Checks":["up"],"NodeChecks":["up"],"Behavior":"delete"}"#;
         let id = consul(port, token, "PUT /v1/session/create", session).json()["ID"]
@@ -202,6 +266,34 @@ fn the_password_of_a_cluster_user_never_appears_in_an_acl() {
     let mut again = log_in(port, "root:pw");
     assert_eq!(again.text("/shared"), Ok("1".into()));
     assert_eq!(again.text("/earlier"), Ok(String::new()));
+}
+
+#[test]
+fn the_digest_of_a_cluster_user_is_only_stored_if_an_acl_lists_it() {
+    // The SHA-1 of `root:pw`.
+    const DIGEST: &str = "root:qScoE+LkbrbWBh/au3OD5Aq2Yx0=";
+    let machine = Machine::new("defaults-digest-log");
+    let [port] = ports();
+    let _node =
+        machine.start_protected(&[&format!("--listen-zookeeper-urls=tcp://127.0.0.1:{port}")]);
+    Client::connect(port, 0, None).create("/first", "", 0).unwrap();
+    machine.enable_users();
+    let is_stored = || {
+        let mut search = std::process::Command::new("grep");
+        search.args(["-rqF", "-D", "skip", DIGEST]).arg(machine.home.join("data"));
+        search.status().unwrap().success()
+    };
+    let mut root = log_in(port, "root:pw");
+    create_private(&mut root, "/own", "");
+    assert!(!is_stored());
+    let mut create = |path: &str, id: &str| {
+        let acl = [vec![0, 0, 0, 1, 0, 0, 0, 31], string("digest"), string(id)].concat();
+        root.call(1, &[&string(path), &string(""), &acl, &[0; 4]]).unwrap();
+        log_in(port, "root:pw").create(&format!("{path}/child"), "", 0).map(drop)
+    };
+    assert_eq!(create("/other", "root:AAAAAAAAAAAAAAAAAAAAAAAAAAA="), Err(NO_AUTH));
+    assert_eq!(create("/listed", DIGEST), Ok(()));
+    assert!(is_stored());
 }
 
 #[test]

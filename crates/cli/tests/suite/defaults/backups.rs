@@ -68,6 +68,11 @@ fn the_data_of_an_encrypted_cluster_is_only_exported_or_uploaded_in_plaintext_wi
     fs::remove_dir_all(machine.home.join("data")).unwrap();
     let _node = machine.start(&[]);
     assert_fails(machine.as_stranger(upload), "--allow-plaintext");
+    // It is not enough that the contacted member encrypts its data.
+    let second = Machine::new("defaults-encrypted-second");
+    let _second = second.start(&["--name=second", "--join", &machine.url, &key.flag()]);
+    fs::copy(machine.home.join("backup"), second.home.join("backup")).unwrap();
+    assert_fails(second.as_stranger(upload), "--allow-plaintext");
     machine.as_stranger(&format!("{upload} --allow-plaintext")).ok();
 }
 

@@ -18,7 +18,7 @@ use agent_runtime::dns::Source;
 use agent_runtime::{Runtime, unpredictable, wall_ms};
 use api::consul::{
     AGENT_HEADER, Context, Control, Description, Local, PermitCheck, Permits, Reply, Settings,
-    is_local, needs_node, route, route_local,
+    is_local, is_login_token, needs_node, route, route_local,
 };
 use base::Time;
 use bytes::Bytes;
@@ -31,6 +31,7 @@ use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use ingress::gateway::ResponseBody;
 pub use link::Tokens;
 use link::{DnsSource, Link};
+use model::{RequestError, Unavailable};
 use parking_lot::Mutex;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -269,6 +270,7 @@ impl HostAgent {
         };
         let local =
             route_local(request.method.as_str(), request.path.as_str(), request.body, &context)?;
+        self.check_user(&local, &secret).await?;
         let permit = self.permit(secret.clone(), local.writes());
         Ok(match local {
             Local::Describe(render) => {
@@ -312,6 +314,22 @@ impl HostAgent {
                 self.control(control).await.map_or_else(Reply::done, |why| Reply::error(500, why))
             }
         })
+    }
+
+    /// See [`Local::user_check`].
+    async fn check_user(&self, local: &Local, secret: &str) -> Result<(), Reply> {
+        let secret = self.link.or_default(secret.into());
+        if !is_login_token(&secret) || secret == self.link.tokens.lock().recovery {
+            return Ok(());
+        }
+        let Some(read) = self.runtime.inspect(|it| local.user_check(it)) else { return Ok(()) };
+        let call = Call::Read { read, is_stale: false };
+        match timeout(LOOKUP_TIMEOUT, self.link.send::<consul::Response>(secret, &call)).await {
+            // The servers reject the read itself below cluster version 4.
+            Ok(Ok(_) | Err(CallError::Rejected(_))) => Ok(()),
+            Ok(Err(CallError::Denied(why))) => Err(Reply::error(403, why)),
+            Ok(Err(_)) | Err(_) => Err(RequestError::from(Unavailable::NoLeader).into()),
+        }
     }
 
     async fn permit(&self, secret: String, writes: bool) -> Result<Permit, Reply> {

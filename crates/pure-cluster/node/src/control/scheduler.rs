@@ -340,6 +340,7 @@ impl JobScheduler {
             FailedWrite::Keys => self.rotation.on_stored(host, Err(why.clone()), out),
             FailedWrite::ValueCopy => self.scrub.on_done(host, now, None, out),
             FailedWrite::Marker => control.repair.on_marked(false),
+            FailedWrite::Eligibility => control.repair.on_eligibility_unwritten(host),
             FailedWrite::Checkpoint { group, .. } => {
                 base::sometimes!(CheckpointNoSpace);
                 if was_full {

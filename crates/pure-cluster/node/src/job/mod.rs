@@ -302,6 +302,7 @@ impl JobKind {
             }),
             Self::Maintenance(_) => Some(FailedWrite::Maintenance),
             Self::Mark(_) => Some(FailedWrite::Marker),
+            Self::RegainVote(_) => Some(FailedWrite::Eligibility),
             Self::Save(job) => Some(FailedWrite::Save(job.files.group)),
             Self::StoreKeys(_) => Some(FailedWrite::Keys),
             Self::Check(_) => Some(FailedWrite::ValueCopy),

@@ -95,6 +95,8 @@ pub(crate) enum FailedWrite {
     Checkpoint { group: GroupId, bytes: u64 },
     /// A marker file.
     Marker,
+    /// The files that allow the node to vote.
+    Eligibility,
     /// The key file.
     Keys,
     /// A copy of a value chunk.

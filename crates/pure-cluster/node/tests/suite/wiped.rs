@@ -365,3 +365,14 @@ fn members_that_were_never_up_together_can_be_wiped_before_the_cluster_forms() {
     cluster.start(2);
     cluster.run(|it| (0..3).all(|at| is_ready(it, at)));
 }
+
+#[test]
+fn a_node_whose_disk_is_full_at_its_first_vote_waits_for_space() {
+    let mut cluster = Cluster::new();
+    let used = cluster.disks[2].used();
+    cluster.disks[2].limit(Some(used));
+    wait(&mut cluster, LONG);
+    assert!(cluster.nodes[2].is_some() && !is_ready(&cluster, 2));
+    cluster.disks[2].limit(None);
+    cluster.run(|it| (0..3).all(|at| is_ready(it, at)));
+}

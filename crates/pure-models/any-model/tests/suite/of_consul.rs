@@ -274,6 +274,12 @@ fn reads() -> Vec<Read> {
         Read::PresenceAndBoot("n0".into()),
         Read::Agents,
         Read::OwnRights { node: "n0".into(), writes: true },
+        Read::MayFailChecks {
+            node: "n0".into(),
+            checks: vec!["serfHealth".into()],
+            writable: Some(vec![consul::RowRange { start: "".into(), end: None }]),
+        },
+        Read::MayControlAgent,
         Read::Renew(1),
     ]
 }

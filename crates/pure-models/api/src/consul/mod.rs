@@ -282,6 +282,12 @@ fn dispatch<T>(
     Ok(if request.params.has("pretty") { pretty(call) } else { call })
 }
 
+/// Returns true if a secret has the form of a user's login token, which is a JSON Web Token.
+#[must_use]
+pub fn is_login_token(secret: &str) -> bool {
+    secret.contains('.')
+}
+
 /// Extracts the token secret from the deprecated `token` parameter or from the request headers.
 /// Returns an empty string if there is none.
 pub fn secret_in<'a>(query: Option<&str>, header: impl Fn(&str) -> Option<&'a str>) -> String {

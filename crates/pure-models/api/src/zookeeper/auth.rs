@@ -59,7 +59,9 @@ pub(super) fn resolve(sent: Vec<(i32, Bytes, Bytes)>, own: &[Identity]) -> Resul
     for (permissions, scheme, id) in sent {
         let mut identities = Vec::new();
         if scheme == "auth" {
-            let proven = own.iter().filter(|it| !matches!(it.scheme, Scheme::Ip | Scheme::Super));
+            let proven = own
+                .iter()
+                .filter(|it| matches!(it.scheme, Scheme::Digest | Scheme::Sasl | Scheme::X509));
             identities.extend(proven.cloned());
         } else if let Some(&(_, scheme)) = SCHEMES.iter().find(|it| scheme == it.0) {
             identities.extend(Some(Identity { scheme, id }).filter(Identity::is_valid));

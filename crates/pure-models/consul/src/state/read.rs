@@ -3,7 +3,7 @@
 use super::acl::{self, Permit, allow, guard};
 use super::catalog::ChangedNodes;
 use super::table::Table;
-use super::{pairs, txn};
+use super::{pairs, sessions, txn};
 use crate::acl::{Resource, Rights};
 use crate::catalog::NODE_CHECK;
 use crate::key::{self, Topic};
@@ -65,6 +65,8 @@ impl Read {
             | Self::Permission(..)
             | Self::SessionToRenew(_)
             | Self::OwnRights { .. }
+            | Self::MayFailChecks { .. }
+            | Self::MayControlAgent
             | Self::Renew(_) => {
                 return None;
             }
@@ -127,6 +129,9 @@ fn fill(
             return Err(Rejection::Denied.into());
         }
         _ if hides_all(&rights, read) => response.is_filtered = true,
+        Read::MayFailChecks { node, checks, writable: Some(writable) } => {
+            sessions::may_end_all_of(table, node, checks, writable, meter)?;
+        }
         Read::InstancesUnless(_, known) if *known == response.index => {}
         Read::OwnToken | Read::OwnRights { .. } => {
             charge_rows(permit.rows(), meter)?;
@@ -220,6 +225,8 @@ fn select(table: &Table, rights: &Rights, read: &Read, meter: &mut Meter) -> Vec
         Read::Txn(_)
         | Read::OwnToken
         | Read::OwnRights { .. }
+        | Read::MayFailChecks { .. }
+        | Read::MayControlAgent
         | Read::Permission(..)
         | Read::Renew(_) => Vec::new(),
     }
@@ -299,6 +306,8 @@ fn hides_all(rights: &Rights, read: &Read) -> bool {
         | Read::Presence(_)
         | Read::PresenceAndBoot(_)
         | Read::OwnRights { .. }
+        | Read::MayFailChecks { .. }
+        | Read::MayControlAgent
         | Read::Renew(_) => return false,
     };
     !rights.reads_any(needed)

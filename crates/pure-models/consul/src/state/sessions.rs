@@ -6,12 +6,16 @@ use super::table::Table;
 use crate::acl::Resource;
 use crate::catalog::Health;
 use crate::key::{self, Topic};
+use crate::request::RowRange;
 use crate::response::Rejection;
 use crate::row::{Pair, Row, Session, Value};
 use crate::uuid::Uuid;
+use alloc::collections::BTreeSet;
 use alloc::format;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use model::Meter;
 
 pub(super) fn create(
     table: &mut Table,
@@ -57,6 +61,23 @@ pub(super) fn destroy(table: &mut Table, permit: &Permit, id: Uuid) -> Result<()
 pub(super) fn end_all_of(table: &mut Table, node: &str, check_id: &str) {
     let rows = table.linked(key::sessions_of(node, check_id));
     table.delete_each(&rows, |table, row| row.session().into_iter().for_each(|it| end(table, it)));
+}
+
+/// Fails if a session that depends on one of these checks holds a pair outside `writable`.
+pub(super) fn may_end_all_of(
+    table: &Table,
+    node: &str,
+    checks: &[String],
+    writable: &[RowRange],
+    meter: &mut Meter,
+) -> Result<(), Rejection> {
+    let checks = BTreeSet::from_iter(checks);
+    let rows = checks.into_iter().flat_map(|id| table.follow(key::sessions_of(node, id)));
+    let rows = rows.inspect(|_| meter.visit(0));
+    let sessions: BTreeSet<Uuid> = rows.filter_map(|row| Some(row.session()?.id)).collect();
+    let pairs = sessions.into_iter().flat_map(|id| table.follow(key::held_by(id)));
+    let mut pairs = pairs.inspect(|_| meter.visit(0));
+    allow(pairs.all(|pair| writable.iter().any(|it| it.contains(&pair.key))))
 }
 
 /// Removes a session, releases or deletes its pairs, and starts their lock delay.

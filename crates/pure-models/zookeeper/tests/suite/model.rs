@@ -295,6 +295,9 @@ fn an_acl_admits_its_identities_and_the_super_user() {
         (identity(Scheme::Sasl, "kafka"), identity(Scheme::X509, "kafka"), false),
         (identity(Scheme::Digest, "a:b"), identity(Scheme::Digest, "a:b"), true),
         (identity(Scheme::Digest, "a:b"), identity(Scheme::Super, ""), true),
+        (identity(Scheme::Digest, "a:b"), identity(Scheme::Digest, "a:b").salted(&[1; 16]), true),
+        (identity(Scheme::Digest, "a:b"), identity(Scheme::Digest, "a:c").salted(&[1; 16]), false),
+        (identity(Scheme::Sasl, "a:b"), identity(Scheme::Digest, "a:b").salted(&[1; 16]), false),
     ] {
         let mut tree = Tree::new();
         tree.write(vec![create_with(

@@ -138,10 +138,9 @@ impl ConsulKeyspace {
         uri: &Uri,
     ) -> Result<ConsulCaller, Status> {
         let secret = api::consul::secret_in(uri.query(), |name| headers.get(name)?.to_str().ok());
-        // A user's token is a JSON Web Token. If there is no token, a client certificate may
-        // identify the user.
+        // If there is no token, a client certificate may identify the user.
         let call = if self.dispatcher.gate.requires_users()
-            && (secret.is_empty() || secret.contains('.'))
+            && (secret.is_empty() || api::consul::is_login_token(&secret))
         {
             let mut headers = headers.clone();
             headers.remove("authorization");

@@ -18,7 +18,8 @@ use base::NodeId;
 use config::ServerConfig;
 use consul::{Permit, Read, Rejection, Resource, Response, Secret};
 use futures_util::future::BoxFuture;
-use node::event::Consistency;
+use model::BadRequest;
+use node::event::{Consistency, RequestError};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -156,6 +157,9 @@ impl ConsulService {
         if self.agent.inspect(|it| matches!(it.contact(), Contact::Lost(CallError::NoKeyspace))) {
             self.agent.retry_now();
         }
+        if caller.secret_text().is_none() && self.dispatcher().gate.requires_users() {
+            self.check_user(&local, caller).await?;
+        }
         let permit = self.permit(caller, local.writes());
         Ok(match local {
             Local::Describe(render) => {
@@ -179,6 +183,17 @@ impl ConsulService {
                 Reply::done()
             }
         })
+    }
+
+    /// See [`Local::user_check`].
+    async fn check_user(&self, local: &Local, caller: &ConsulCaller) -> Result<(), Reply> {
+        let Some(read) = self.agent.inspect(|it| local.user_check(it)) else { return Ok(()) };
+        match self.keyspace.read(caller, read, Consistency::LINEARIZABLE).await {
+            Ok(served) => served.response.rejection().map_or(Ok(()), |it| Err(it.clone().into())),
+            // The indirect effects of a user's requests are only limited from cluster version 4.
+            Err(RequestError::Bad(BadRequest::NeedsUpgrade)) => Ok(()),
+            Err(why) => Err(why.into()),
+        }
     }
 
     /// Looks up the caller's permissions. Writes use the leader's copy of the rules if possible,

@@ -367,6 +367,12 @@ impl Repair {
         }
     }
 
+    /// Starts over, because the disk had no space for the result of the eligibility check.
+    pub(crate) fn on_eligibility_unwritten(&mut self, host: &ReplicaHost) {
+        base::invariant!(I244, self.eligibility == Eligibility::Proven);
+        self.eligibility = Eligibility::non_voting(host.own.owner.incarnation);
+    }
+
     /// Restores the node's votes once its eligibility has been persisted.
     pub(crate) fn on_vote_regained(
         &mut self,

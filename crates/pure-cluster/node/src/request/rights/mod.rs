@@ -224,13 +224,20 @@ impl Rights {
         }
     }
 
-    /// Limits the indirect effects of a user's command to the keys that the user may write.
+    /// Limits the indirect effects of a user's request to the keys that the user may write.
     pub(crate) fn confine(&mut self, users: &Users, request: &mut Request) {
-        let Request { caller, keyspace, body: Body::Write(command), .. } = request else { return };
-        command.confine(&mut || match self.who(users, caller, *keyspace) {
+        let Request { caller, keyspace, body, .. } = request;
+        let mut writable = || match self.who(users, caller, *keyspace) {
             Ok(Principal::User(rights)) => rights.write.ranges(),
             _ => Vec::new(),
-        });
+        };
+        match body {
+            Body::Write(command) => command.confine(&mut writable),
+            Body::Read(StateQuery::Service(query)) => {
+                model::contract::Query::confine(query, &mut writable);
+            }
+            _ => {}
+        }
     }
 
     /// Returns true if the caller has the given access to all of `keys`.

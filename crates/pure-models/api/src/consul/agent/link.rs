@@ -204,7 +204,10 @@ fn validate_read(read: &Read) -> Checked<()> {
         | Read::Node(name)
         | Read::InstancesUnless(name, _)
         | Read::OwnRights { node: name, .. } => checked_name(name).map(drop),
-        other => require(*other == Read::Services, "read"),
+        Read::MayFailChecks { node, writable, .. } => {
+            checked_name(node).and(require(writable.is_none(), "read"))
+        }
+        other => require(matches!(other, Read::Services | Read::MayControlAgent), "read"),
     }
 }
 

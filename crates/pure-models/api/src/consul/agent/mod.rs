@@ -10,14 +10,14 @@ use super::filter::{Entry, Filter};
 use super::input::Request;
 use super::reply::{Checked, JsonWriter, Reply, bad, not_supported};
 use super::{definition, format as shape};
-use agent::{Change, Outcome, Rejected, View};
+use agent::{Agent, Change, Outcome, Rejected, View};
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::checksum::hash64;
-use consul::{Check, Health, Node, Permit, Rejection, Resource, Service};
+use consul::{Check, Health, Node, Permit, Read, Rejection, Resource, Service};
 use consul::{NODE_MAINTENANCE, SERVICE_MAINTENANCE};
 use core::time::Duration;
 use serde_json::{Value as Json, json};
@@ -88,6 +88,22 @@ impl Local {
     #[must_use]
     pub const fn writes(&self) -> bool {
         !matches!(self, Self::View(_) | Self::Describe(_))
+    }
+
+    /// Returns the read that must succeed before a Trimaran user may make this request. The agent
+    /// acts with its own permissions, which the user must not be able to borrow.
+    #[must_use]
+    pub fn user_check(&self, agent: &Agent) -> Option<Read> {
+        let checks = match self {
+            Self::Control(_) => return Some(Read::MayControlAgent),
+            Self::Change(change) => agent.checks_at_risk(change),
+            Self::Update { id, outcome } if outcome.status == Health::Critical => {
+                agent.checks_at_risk_of_failure(id)
+            }
+            Self::Update { .. } | Self::View(_) | Self::Describe(_) => Vec::new(),
+        };
+        let node = agent.node().name.clone();
+        (!checks.is_empty()).then_some(Read::MayFailChecks { node, checks, writable: None })
     }
 
     pub(super) fn pretty(mut self) -> Self {

@@ -5,7 +5,6 @@ use super::step::{Login, Peer, Proof};
 use crate::zookeeper::auth;
 use crate::zookeeper::settings::Settings;
 use crate::zookeeper::wire::Input;
-use alloc::borrow::Cow;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -24,10 +23,7 @@ const SUPER: Identity = Identity { scheme: Scheme::Super, id: Bytes::new() };
 #[derive(Debug)]
 pub(super) struct Identities {
     pub(super) all: Credentials,
-    /// The digests that are derived from the passwords of cluster users. They match ACLs that list
-    /// them, but an `auth` entry must not reveal them.
-    passwords: Vec<Identity>,
-    /// The identities that stand in for `passwords` in an `auth` entry.
+    /// The identities that stand in for the digests of cluster users in an `auth` entry.
     users: Vec<Identity>,
     nonce: [u8; 16],
     sasl: SaslStage,
@@ -42,13 +38,17 @@ enum SaslStage {
     Responded,
 }
 
+/// Returns the scheme that the client has used for an identity.
+fn scheme_of(identity: &Identity) -> Scheme {
+    if identity.scheme == Scheme::SaltedDigest { Scheme::Digest } else { identity.scheme }
+}
+
 impl Identities {
     pub(super) fn new(settings: &Settings, peer: &Peer) -> Self {
         let address = Identity { scheme: Scheme::Ip, id: peer.address.to_string().into() };
         let all = [address].into_iter().chain(settings.skips_acls.then_some(SUPER)).collect();
         let [_, nonce] = peer.random;
-        let mut new =
-            Self { all, passwords: Vec::new(), users: Vec::new(), nonce, sasl: SaslStage::New };
+        let mut new = Self { all, users: Vec::new(), nonce, sasl: SaslStage::New };
         // Subjects that are too long are ignored.
         for subject in peer.subjects.clone() {
             let _ = new.add(settings, Identity { scheme: Scheme::X509, id: subject.into() });
@@ -80,26 +80,20 @@ impl Identities {
         }
     }
 
-    /// Records that a digest login has used the password of a cluster user. The client then also has
-    /// the identity that this user gets through SASL, which contains only the name.
+    /// Records that a digest login has used the password of a cluster user. The digest is replaced
+    /// by a salted one, and the client also gets the identity that this user has through SASL.
     pub(super) fn on_user_password(&mut self, name: &str, password: &str) {
         let digest = auth::digest(format!("{name}:{password}").as_bytes());
         let user = Identity { scheme: Scheme::Sasl, id: String::from(name).into() };
-        if !self.passwords.contains(&digest) {
-            self.passwords.push(digest);
-        }
-        if !self.all.contains(&user) {
-            self.all = self.all.iter().chain([&user]).cloned().collect();
+        let salted = digest.salted(&self.nonce);
+        let mut all = self.all.to_vec();
+        all.retain(|it| *it != digest && *it != salted);
+        all.push(salted);
+        if !all.contains(&user) {
+            all.push(user.clone());
             self.users.push(user);
         }
-    }
-
-    /// Returns the identities that an `auth` entry in an ACL stands for.
-    pub(super) fn shareable(&self) -> Cow<'_, [Identity]> {
-        if self.passwords.is_empty() {
-            return Cow::Borrowed(&self.all);
-        }
-        self.all.iter().filter(|it| !self.passwords.contains(it)).cloned().collect()
+        self.all = all.into();
     }
 
     /// Handles a SASL token, and returns the token to send back. Sets `login` if the response
@@ -133,8 +127,9 @@ impl Identities {
     /// Returns the scheme and user name of each identity, for `whoAmI`.
     pub(super) fn pairs(&self) -> Vec<Bytes> {
         let pair = |it: &Identity| {
-            let user = if it.scheme == Scheme::Digest { auth::user_in(&it.id) } else { &it.id };
-            [auth::name_of(it.scheme), user].map(Bytes::copy_from_slice)
+            let scheme = scheme_of(it);
+            let user = if scheme == Scheme::Digest { auth::user_in(&it.id) } else { &it.id };
+            [auth::name_of(scheme), user].map(Bytes::copy_from_slice)
         };
         self.all.iter().flat_map(pair).collect()
     }
@@ -147,7 +142,7 @@ impl Identities {
     }
 
     fn has(&self, scheme: Scheme) -> bool {
-        self.all.iter().any(|it| it.scheme == scheme && !self.users.contains(it))
+        self.all.iter().any(|it| scheme_of(it) == scheme && !self.users.contains(it))
     }
 
     fn add(&mut self, settings: &Settings, identity: Identity) -> Result<(), Code> {

@@ -239,7 +239,7 @@ impl Connection {
     }
 
     /// Records that the password of a [`Login`] belongs to a cluster user, so that its digest never
-    /// ends up in an ACL.
+    /// ends up in an ACL or in the log.
     pub fn on_user_password(&mut self, name: &str, password: &str) {
         self.identities.on_user_password(name, password);
     }
@@ -277,8 +277,8 @@ impl Connection {
         input: &mut Input,
         time_ms: i64,
     ) -> Result<(Step, Expected), Code> {
-        let own = self.identities.shareable();
-        let mut decoder = Decoder { credentials: &own, acl_bytes: 0, is_multi: opcode == MULTI };
+        let credentials = &self.identities.all;
+        let mut decoder = Decoder { credentials, acl_bytes: 0, is_multi: opcode == MULTI };
         let mut op = |input: &mut Input, part| decoder.op(input, part);
         Ok(match opcode {
             CREATE | CREATE2 | CREATE_CONTAINER | CREATE_TTL | DELETE | SET_DATA | SET_ACL => {

@@ -84,7 +84,10 @@ pub(crate) fn consul_read(read: &consul::Read) -> String {
         }
         Read::Agents => "list agents".to_owned(),
         Read::Events => "list events".to_owned(),
-        Read::OwnRights { .. } | Read::Permission(..) => "check permissions".to_owned(),
+        Read::OwnRights { .. }
+        | Read::MayFailChecks { .. }
+        | Read::MayControlAgent
+        | Read::Permission(..) => "check permissions".to_owned(),
         Read::OwnToken | Read::Tokens(_) => "get ACL tokens".to_owned(),
         Read::Policies | Read::DefaultPolicy => "get ACL policies".to_owned(),
         Read::Roles => "get ACL roles".to_owned(),

@@ -91,7 +91,21 @@ impl ConsulModel {
             Read::Node(name) => self.node_with_rows(name),
             Read::Events => self.events.rows(|_| true),
             Read::Agents => self.agents.rows(|_| true),
-            Read::Renew(_) | Read::OwnRights { .. } => Vec::new(),
+            Read::MayFailChecks { node, checks, writable: Some(writable) } => {
+                let is_at_risk = |id| {
+                    self.sessions.get(&id).is_some_and(|it| {
+                        it.node.eq_ignore_ascii_case(node)
+                            && it.checks().any(|own| checks.iter().any(|id| id == own))
+                    })
+                };
+                let mut held = self.pairs.rows(|it| it.session.is_some_and(is_at_risk)).into_iter();
+                let is_allowed = held.all(|row| writable.iter().any(|it| it.contains(&row.key)));
+                require(is_allowed, Rejection::Denied).map(|()| Vec::new())?
+            }
+            Read::Renew(_)
+            | Read::OwnRights { .. }
+            | Read::MayFailChecks { .. }
+            | Read::MayControlAgent => Vec::new(),
         };
         rows.retain(|row| is_visible(caller, row));
         Ok(rows)

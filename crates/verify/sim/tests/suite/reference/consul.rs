@@ -134,7 +134,7 @@ fn session(prng: &mut Prng) -> Session {
         node: text(prng, &NODES),
         node_checks: some(prng, 1, |prng| text(prng, &CHECKS)),
         service_checks: prng.chance(1, 4).then(|| text(prng, &CHECKS)).into_iter().collect(),
-        lock_delay_ns: pick(prng, &[0, 1, 4_000_000_000]),
+        lock_delay_ns: pick(prng, &[0, 1, 4_000_000_000, 60_000_000_000]),
         deletes_keys: prng.chance(1, 2),
         ttl_ms: pick(prng, &[0, 1000]),
         ..Session::default()
@@ -333,6 +333,14 @@ fn read(prng: &mut Prng, machine: &Machine) -> Read {
         Read::PresenceAndBoot(text(prng, &NODES)),
         Read::Agents,
         Read::OwnRights { node: text(prng, &NODES), writes: true },
+        Read::MayFailChecks {
+            node: text(prng, &NODES),
+            checks: vec![text(prng, &CHECKS), text(prng, &CHECKS)],
+            writable: Some(vec![consul::RowRange {
+                start: format!("key/{}", text(prng, &KEYS)).into(),
+                end: None,
+            }]),
+        },
     ];
     pick(prng, &all)
 }

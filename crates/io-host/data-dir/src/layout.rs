@@ -208,7 +208,8 @@ fn probe_exchange(data_dir: &Path, swap: fn(&Path, &Path) -> io::Result<()>) -> 
     let probes = [".exchange-1", ".exchange-2"].map(|it| data_dir.join(it));
     let [one, other] = &probes;
     let outcome = probes.iter().try_for_each(|it| create(it)).and_then(|()| {
-        swap(one, other).map_err(|why| {
+        // Some FUSE file systems ignore the flag, and replace one directory with the other.
+        swap(one, other).and_then(|()| fs::metadata(one).map(drop)).map_err(|why| {
             io::Error::other(format!("the file system cannot swap directories atomically: {why}"))
         })
     });

@@ -2,6 +2,7 @@
 //! actions to perform.
 
 use crate::address::{ADDRESS_CHECK, Assignment};
+use crate::at_risk::AtRisk;
 use crate::call::{Call, CallError, CallId};
 use crate::definition::{Owner, Runner};
 use crate::monitors::{AttemptId, MonitorChange, Monitors, SavedStatus, alias_of};
@@ -290,17 +291,10 @@ impl Agent {
         Ok(if has_news { Ticket(self.reconciler.last_ticket()) } else { Ticket::default() })
     }
 
-    /// Returns the checks that a change could remove or make critical, which would end the sessions
-    /// that depend on them.
+    /// Starts a search for the checks that a request could remove or make critical.
     #[must_use]
-    pub fn checks_at_risk(&self, change: &Change) -> Vec<String> {
-        self.registry.checks_at_risk(change)
-    }
-
-    /// Like [`Self::checks_at_risk`], for an update that makes a check critical.
-    #[must_use]
-    pub fn checks_at_risk_of_failure(&self, id: &String) -> Vec<String> {
-        self.registry.with_siblings(id)
+    pub fn at_risk(&self) -> AtRisk<'_> {
+        AtRisk::new(&self.registry, &self.options.node.name)
     }
 
     /// Returns the status of the check with this ID, if it exists.

@@ -11,6 +11,7 @@ extern crate alloc;
 
 mod address;
 mod agent;
+mod at_risk;
 mod call;
 mod definition;
 mod monitors;
@@ -20,6 +21,7 @@ mod registry;
 
 pub use address::{ADDRESS_CHECK, AddressTracker, HostAddresses};
 pub use agent::{Agent, AgentStats, Contact, Options, Output, Ticket, View};
+pub use at_risk::AtRisk;
 pub use call::{Call, CallError, CallId, UPDATE_ITEMS_MAX};
 pub use definition::{CheckDefinition, Owner, Registration, Runner, Thresholds};
 pub use monitors::{AttemptId, SavedStatus};

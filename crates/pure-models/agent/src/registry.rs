@@ -2,7 +2,7 @@
 
 use crate::definition::{CheckDefinition, Owner, Registration, Runner};
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -197,38 +197,6 @@ impl Registry {
             None if service.is_empty() => Ok((Resource::Node, node)),
             None => Err(Rejected::UnknownService(service.into())),
         }
-    }
-
-    /// Returns the checks that a change could remove or make critical.
-    pub(crate) fn checks_at_risk(&self, change: &Change) -> Vec<String> {
-        match change {
-            Change::Register(new) => {
-                let checks = || new.checks.iter().map(|it| &it.check);
-                let services = new.service.iter().map(|it| &it.id);
-                let services = services.chain(checks().map(|it| &it.service_id)).collect();
-                self.check_ids(&checks().map(|it| &it.id).collect(), &services)
-            }
-            Change::DeregisterService(id) => self.check_ids(&BTreeSet::new(), &[id].into()),
-            Change::DeregisterCheck(id) => self.check_ids(&[id].into(), &BTreeSet::new()),
-            Change::Maintenance { .. } | Change::Files(_) | Change::Reap => Vec::new(),
-        }
-    }
-
-    /// Returns a check and the other checks of its service, which is deregistered if it stays
-    /// critical for too long.
-    pub(crate) fn with_siblings(&self, id: &String) -> Vec<String> {
-        let service = self.checks.get(id).map(|it| &it.value.check.service_id);
-        self.check_ids(&[id].into(), &service.into_iter().collect())
-    }
-
-    /// Returns the IDs of the checks that are in `checks`, or belong to one of `services`.
-    fn check_ids(&self, checks: &BTreeSet<&String>, services: &BTreeSet<&String>) -> Vec<String> {
-        let is_selected = |it: &&Check| {
-            checks.contains(&it.id)
-                || !it.service_id.is_empty() && services.contains(&it.service_id)
-        };
-        let all = self.checks.values().map(|it| &it.value.check);
-        all.filter(is_selected).map(|it| it.id.clone()).collect()
     }
 
     pub(crate) fn remove_service(&mut self, id: &str) {

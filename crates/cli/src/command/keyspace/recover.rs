@@ -126,7 +126,9 @@ fn find_backup(
 ) -> Result<Option<SavedKeyspace>, Failure> {
     let Some(path) = &args.from else { return Ok(None) };
     let saved = find(path, &args.decryption, &args.name, &args.name)?;
-    super::restore::reject_plaintext(&saved, args.allow_plaintext, status)?;
+    // The members that are down have been lost, and may already hold this keyspace.
+    let responding = status.encryption.keys().copied();
+    super::restore::reject_plaintext(&saved, args.allow_plaintext, status, responding)?;
     Ok(Some(saved))
 }
 

@@ -6,7 +6,7 @@ use super::rebuild::{
 };
 use crate::args::{IdentityArgs, LossArgs, RecoverKeyspaceArgs};
 use crate::command::consul::policy::allows_by_default;
-use crate::command::context::{ClientContext};
+use crate::command::context::ClientContext;
 use crate::command::snapshot::{fault::failure, restore::progress};
 use crate::failure::Failure;
 use client::own::exposure::Level;
@@ -36,7 +36,7 @@ pub(in crate::command) async fn run(
     require_complete(&saved, &args.name)?;
     let scope = UploadScope { past: past(args, &saved)?, only: None };
     let status = status_after_elections(name, context).await?;
-    reject_plaintext(&saved, args.allow_plaintext, &status)?;
+    reject_plaintext(&saved, args.allow_plaintext, &status, status.members.iter().map(|it| it.id))?;
     let old = status.keyspace(name);
     old.map(|it| require_leaders(&status, it)).transpose()?;
     let mut shape = shape_of(old.unwrap_or(&saved.shape));
@@ -93,21 +93,27 @@ pub(in crate::command) async fn run(
     execute(order, &status, context).await
 }
 
-/// Fails if the data of an encrypted cluster would be stored in plaintext without the user's consent.
+/// Fails if one of `members` might store the data of an encrypted cluster in plaintext without the
+/// user's consent.
 pub(super) fn reject_plaintext(
     saved: &SavedKeyspace,
     is_allowed: bool,
     status: &diagnosis::cluster_status::ClusterStatus,
+    members: impl Iterator<Item = u64>,
 ) -> Result<(), Failure> {
-    let mut reported = status.encryption.values();
-    let is_encrypted = reported.len() > 0 && reported.all(|it| it.master_key != 0);
-    if !saved.from_encrypted || is_allowed || is_encrypted {
-        return Ok(());
+    for id in members.filter(|_| saved.from_encrypted && !is_allowed) {
+        let (state, remedy) = match status.encryption.get(&id) {
+            Some(it) if it.master_key != 0 => continue,
+            Some(_) => ("does not", "encrypt this cluster first"),
+            None => ("has not reported whether it does", "start or remove that member"),
+        };
+        return Err(Failure::error(format!(
+            "nothing was changed: the backup is from a cluster that encrypts its data at rest, but \
+             {} {state}\n  try: {remedy}, or add --allow-plaintext",
+            status.name(id)
+        )));
     }
-    Err(Failure::error(
-        "nothing was changed: the backup is from a cluster that encrypts its data at rest, but not \
-         all members of this one do\n  try: encrypt this cluster first, or add --allow-plaintext",
-    ))
+    Ok(())
 }
 
 /// Fails if the backup lacks a shard of the keyspace `name`.

@@ -14,6 +14,11 @@ pub(super) fn require_local(path: &Path) -> Result<(), Failure> {
              try: save it to a file, and then copy that"
         )));
     }
+    if path.starts_with("~") {
+        return Err(Failure::arguments(format!(
+            "{text} starts with ~, which only a shell expands\n  try: use an absolute path"
+        )));
+    }
     if looks_remote(&text) {
         return Err(Failure::arguments(format!(
             "{text} looks like a remote location, but only local paths are supported\n  \
@@ -50,6 +55,7 @@ mod tests {
             "me@host:/srv",
             r"\\nas\x",
             "-",
+            "~/backups",
             "/dev/fd/1",
         ];
         assert_eq!(remote.into_iter().find(is_local), None);

@@ -10,7 +10,7 @@ use crate::print::{self, Format};
 use diagnosis::address::{is_loopback, joining};
 use encryption::KeySource;
 use flags::env::ProcessEnv;
-use offline::rescue::{self, LostValues, MemberSpec, RescueFault, Survivor};
+use offline::rescue::{self, MemberSpec, RescueFault, Survivor};
 use std::io::Write;
 use std::path::Path;
 
@@ -31,14 +31,16 @@ pub(crate) fn run(args: &RecoverQuorumArgs, format: Format) -> Result<(), Failur
     let kept = in_place.map(|it| folder_for_old_data(it));
     let Some(into) = args.into.as_ref().or(kept.as_ref()) else {
         let consent = if plan.has_missing_shards() { " --allow-missing-shards" } else { "" };
+        let values = if plan.lost_values.is_empty() { "" } else { " --drop-lost-values" };
         note!(
-            "Nothing was changed. To create a cluster from this data, add --into NEW-DIR{consent}"
+            "Nothing was changed. To create a cluster from this data, add --into \
+             NEW-DIR{consent}{values}"
         );
         return Ok(());
     };
     if plan.has_missing_shards() && !args.allow_missing_shards {
         return Err(Failure::error(
-            "nothing was changed: no directory has a current copy of some shards\n  \
+            "nothing was changed: some shards would start empty, or from a stale copy\n  \
              try: add the data directories of other members, or accept the loss with \
              --allow-missing-shards",
         ));
@@ -55,7 +57,6 @@ pub(crate) fn run(args: &RecoverQuorumArgs, format: Format) -> Result<(), Failur
         survivors.first().map(Survivor::cluster).unwrap_or_default(),
         made.cluster,
     );
-    let losses: String = made.lost.iter().map(describe_losses).collect();
     let mut steps = next_steps(args, into);
     if let Some(directory) = in_place {
         rescue::exchange(directory, into).map_err(failure)?;
@@ -63,9 +64,9 @@ pub(crate) fn run(args: &RecoverQuorumArgs, format: Format) -> Result<(), Failur
             format!("use the member's usual command line. The old data is in {}", into.display());
     }
     let into = in_place.unwrap_or(into);
-    keep(into, &format!("{report}{losses}"))?;
+    keep(into, &report)?;
     let dir = into.display();
-    write(format!("{losses}\nCreated cluster {} in {dir}. To start it:\n  {steps}\n", made.cluster))
+    write(format!("\nCreated cluster {} in {dir}. To start it:\n  {steps}\n", made.cluster))
 }
 
 /// Returns an unused directory for the old data, so that repeated in-place recoveries never
@@ -78,20 +79,6 @@ fn folder_for_old_data(directory: &Path) -> std::path::PathBuf {
         folder = directory.join(format!("before-recovery-{number}"));
     }
     folder
-}
-
-fn describe_losses(LostValues { keyspace, keys, skipped_writes }: &LostValues) -> String {
-    let mut lines: Vec<String> = keys
-        .iter()
-        .map(|key| format!("{keyspace}: deleted a key whose value was lost: {key}\n"))
-        .collect();
-    if *skipped_writes > 0 {
-        lines.push(format!(
-            "{keyspace}: writes skipped because they depended on a lost value: \
-             {skipped_writes}. Later conditional writes may have had different outcomes.\n"
-        ));
-    }
-    lines.concat()
 }
 
 /// Returns the commands for starting the new member and adding more members.

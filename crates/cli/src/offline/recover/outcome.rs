@@ -1,7 +1,7 @@
 //! Describes, for each keyspace, what a recovery keeps, what it may lose, and what may never have been committed.
 
 use diagnosis::size::counted;
-use offline::rescue::{Chosen, CopySummary, RescuePlan, Survivor};
+use offline::rescue::{Chosen, CopySummary, LostValues, RescuePlan, Survivor};
 
 /// Returns the lines to print after the shard table.
 pub(super) fn describe(survivors: &[Survivor], plan: &RescuePlan) -> Vec<String> {
@@ -17,6 +17,8 @@ pub(super) fn describe(survivors: &[Survivor], plan: &RescuePlan) -> Vec<String>
     }
     for shards in plan.shards.chunk_by(|one, next| one.keyspace == next.keyspace) {
         lines.extend(describe_keyspace(shards));
+        let is_own = |lost: &&LostValues| shards.iter().any(|it| it.keyspace == lost.keyspace);
+        lines.extend(plan.lost_values.iter().filter(is_own).flat_map(describe_lost_values));
         for (keyspace, node) in &plan.older_copies {
             if shards.iter().any(|it| it.keyspace == *keyspace) {
                 lines.push(format!(
@@ -73,6 +75,10 @@ fn describe_keyspace(shards: &[Chosen]) -> Vec<String> {
                 .into(),
         );
     }
+    if held.iter().any(|it| it.is_emptied) {
+        let shards = counted(held.iter().filter(|it| it.is_emptied).count(), "shard");
+        lines.push(format!("  Lost: any keys in {shards}, whose readable entries leave none."));
+    }
     if held.len() < shards.len() {
         let missing = counted(shards.len() - held.len(), "shard");
         lines.push(format!(
@@ -89,6 +95,19 @@ fn describe_keyspace(shards: &[Chosen]) -> Vec<String> {
     lines.extend(describe_uncertainty(&held, "write"));
     if let Some(it) = only.filter(|it| it.committed_revision < it.revision) {
         lines.push(format!("  Check the changes after revision {}.", it.committed_revision.0));
+    }
+    lines
+}
+
+fn describe_lost_values(LostValues { keys, skipped_writes, .. }: &LostValues) -> Vec<String> {
+    let line = |key| format!("  Lost: the key {key}, because no directory has its value.");
+    let mut lines: Vec<String> = keys.iter().map(line).collect();
+    if *skipped_writes > 0 {
+        lines.push(format!(
+            "  Lost: {} that depended on a lost value. Later conditional writes may have different \
+             outcomes.",
+            counted(*skipped_writes, "write")
+        ));
     }
     lines
 }

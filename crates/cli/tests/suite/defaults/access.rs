@@ -155,6 +155,26 @@ fn a_user_cannot_borrow_the_permissions_of_an_agent() {
             let lock = format!("PUT /v1/kv/{name}/{port}?acquire={}", id.as_str().unwrap());
             assert_eq!(consul(port, token, &lock, "").json(), true);
         }
+        let db = r#"{"Name":"db","Check":{"TTL":"1h","Status":"passing"}}"#;
+        assert_eq!(status(&root, "service/register", db), 200);
+        let alias =
+            r#"{"Name":"mirror","ServiceID":"bank","AliasService":"db","Status":"passing"}"#;
+        assert_eq!(status(&root, "check/register", alias), 200);
+        // The agent would remove these services again, and with them the session's check.
+        let node =
+            consul(port, &root, "GET /v1/agent/self", "").json()["Config"]["NodeName"].clone();
+        for rows in [
+            r#""Service":{"Service":"ghost"},"Check":{"CheckID":"serfHealth","Name":"x","Status":"passing","ServiceID":"ghost"}"#,
+            r#""Service":{"ID":"bank","Service":"renamed"}"#,
+        ] {
+            let body =
+                format!(r#"{{"Node":{node},"Address":"127.0.0.1","SkipNodeUpdate":true,{rows}}}"#);
+            assert_eq!(
+                consul(port, &shop, "PUT /v1/catalog/register", &body).status,
+                403,
+                "{rows}"
+            );
+        }
         for (path, body) in [
             ("check/fail/service:bank", ""),
             ("check/update/service:bank", r#"{"Status":"critical"}"#),
@@ -166,6 +186,10 @@ fn a_user_cannot_borrow_the_permissions_of_an_agent() {
                 "check/register",
                 r#"{"Name":"x","ServiceID":"bank","TTL":"1s","DeregisterCriticalServiceAfter":"1m"}"#,
             ),
+            ("check/fail/service:db", ""),
+            ("service/deregister/db", ""),
+            ("service/maintenance/db?enable=true", ""),
+            ("maintenance?enable=true", ""),
             ("leave", ""),
             ("token/default", r#"{"Token":"x"}"#),
         ] {

@@ -66,7 +66,7 @@ fn the_data_of_an_encrypted_cluster_is_only_exported_or_uploaded_in_plaintext_wi
         fs::remove_dir_all(machine.home.join("zookeeper")).unwrap();
     }
     fs::remove_dir_all(machine.home.join("data")).unwrap();
-    let _node = machine.start(&[]);
+    let unencrypted = machine.start(&[]);
     assert_fails(machine.as_stranger(upload), "--allow-plaintext");
     // It is not enough that the contacted member encrypts its data.
     let second = Machine::new("defaults-encrypted-second");
@@ -74,6 +74,15 @@ fn the_data_of_an_encrypted_cluster_is_only_exported_or_uploaded_in_plaintext_wi
     fs::copy(machine.home.join("backup"), second.home.join("backup")).unwrap();
     assert_fails(second.as_stranger(upload), "--allow-plaintext");
     machine.as_stranger(&format!("{upload} --allow-plaintext")).ok();
+
+    let third = Machine::new("defaults-encrypted-third");
+    let _third = third.start(&["--name=third", "--join", &machine.url, &key.flag()]);
+    wait_until("all members vote", || machine.as_stranger("status").out.contains("can tolerate 1"));
+    drop(unencrypted);
+    let again = upload.replace("=copy", "=other");
+    wait_until("the stopped member is named", || {
+        second.as_stranger(&again).err.contains("has not reported whether it does")
+    });
 }
 
 #[test]

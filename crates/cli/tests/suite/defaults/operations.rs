@@ -80,6 +80,33 @@ fn a_recovery_in_place_is_refused_if_the_new_data_would_leave_its_volume() {
     assert!(member.is_symlink() && !machine.home.join("data/before-recovery").exists());
 }
 
+/// Flips a bit in the first log record that contains `text`.
+fn damage_log(machine: &Machine, text: &str) {
+    for file in fs::read_dir(data_dir::files_in(&machine.home.join("data"))).unwrap() {
+        let path = file.unwrap().path();
+        let mut bytes = fs::read(&path).unwrap();
+        let at = bytes.windows(text.len()).position(|it| it == text.as_bytes());
+        if let Some(at) = at.filter(|_| path.to_string_lossy().contains("/wal-")) {
+            bytes[at] ^= 1;
+            fs::write(path, bytes).unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_recovery_needs_consent_if_a_damaged_record_leaves_a_shard_empty() {
+    let machine = Machine::new("defaults-emptied");
+    let node = machine.start(&[]);
+    for key in ["the-first-key", "second", "third"] {
+        machine.as_stranger(&format!("put {key} 1")).ok();
+    }
+    drop(node);
+    damage_log(&machine, "the-first-key");
+    let line = "recover quorum data --into=new";
+    assert_fails(machine.as_stranger(line), "--allow-missing-shards");
+    machine.as_stranger(&format!("{line} --allow-missing-shards")).ok();
+}
+
 #[test]
 fn a_damaged_metadata_record_costs_no_keyspace() {
     let machine = Machine::new("defaults-metadata");
@@ -91,15 +118,7 @@ fn a_damaged_metadata_record_costs_no_keyspace() {
     machine.as_stranger("keyspace set damaged-name --shards=2 --yes").ok();
     machine.as_stranger("--keyspace=damaged-name put k new").ok();
     drop(node);
-    for file in fs::read_dir(data_dir::files_in(&machine.home.join("data"))).unwrap() {
-        let path = file.unwrap().path();
-        let mut bytes = fs::read(&path).unwrap();
-        let at = bytes.windows(12).position(|it| it == b"damaged-name");
-        if let Some(at) = at.filter(|_| path.to_string_lossy().contains("/wal-")) {
-            bytes[at] ^= 1;
-            fs::write(path, bytes).unwrap();
-        }
-    }
+    damage_log(&machine, "damaged-name");
     assert_eq!(machine.spawn(&[]).wait(), Some(1));
     assert!(machine.log().contains("trimaran recover quorum"), "{}", machine.log());
     let peer = format!("--initial-advertise-peer-urls=http://127.0.0.1:{}", machine.peer_port);

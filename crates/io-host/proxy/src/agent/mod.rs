@@ -270,8 +270,17 @@ impl HostAgent {
         };
         let local =
             route_local(request.method.as_str(), request.path.as_str(), request.body, &context)?;
-        self.check_user(&local, &secret).await?;
-        let permit = self.permit(secret.clone(), local.writes());
+        let may_be_user = is_login_token(&self.link.or_default(secret.clone()));
+        let user_check = may_be_user.then(|| self.runtime.inspect(|it| local.user_check(it)));
+        let writes = local.writes();
+        let own_secret = secret.clone();
+        let permit = async {
+            let permit = self.permit(own_secret.clone(), writes).await?;
+            if let Some(read) = user_check.flatten().filter(|_| permit.token().is_none()) {
+                self.check_user(own_secret, read).await?;
+            }
+            Ok::<_, Reply>(permit)
+        };
         Ok(match local {
             Local::Describe(render) => {
                 let node = self.runtime.inspect(|it| it.node().clone());
@@ -316,19 +325,25 @@ impl HostAgent {
         })
     }
 
-    /// See [`Local::user_check`].
-    async fn check_user(&self, local: &Local, secret: &str) -> Result<(), Reply> {
-        let secret = self.link.or_default(secret.into());
-        if !is_login_token(&secret) || secret == self.link.tokens.lock().recovery {
-            return Ok(());
-        }
-        let Some(read) = self.runtime.inspect(|it| local.user_check(it)) else { return Ok(()) };
-        let call = Call::Read { read, is_stale: false };
-        match timeout(LOOKUP_TIMEOUT, self.link.send::<consul::Response>(secret, &call)).await {
-            // The servers reject the read itself below cluster version 4.
-            Ok(Ok(_) | Err(CallError::Rejected(_))) => Ok(()),
-            Ok(Err(CallError::Denied(why))) => Err(Reply::error(403, why)),
-            Ok(Err(_)) | Err(_) => Err(RequestError::from(Unavailable::NoLeader).into()),
+    /// Makes the read of [`Local::user_check`].
+    async fn check_user(&self, secret: String, read: Read) -> Result<(), Reply> {
+        let send = async |read| {
+            let call = Call::Read { read, is_stale: false };
+            let sent = self.link.send::<consul::Response>(secret.clone(), &call);
+            let result = timeout(LOOKUP_TIMEOUT, sent).await;
+            result.unwrap_or(Err(CallError::Unavailable(String::new())))
+        };
+        let empty =
+            Read::MayFailChecks { node: self.node.clone(), checks: Vec::new(), writable: None };
+        match send(read).await {
+            Ok(_) => Ok(()),
+            Err(CallError::Denied(why)) => Err(Reply::error(403, why)),
+            Err(CallError::Rejected(why)) => match send(empty).await {
+                // Below cluster version 4, the servers reject every read of this kind.
+                Err(CallError::Rejected(_)) => Ok(()),
+                _ => Err(Reply::error(500, why)),
+            },
+            Err(_) => Err(RequestError::from(Unavailable::NoLeader).into()),
         }
     }
 

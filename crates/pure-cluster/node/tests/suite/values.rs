@@ -1028,7 +1028,8 @@ fn a_rescue_can_drop_a_lost_value_that_blocks_its_shard() {
     let options = RescueOptions { drops_lost_values: true, ..rescue_options() };
     let keys = vec!["k005 at revision 7".into()];
     let lost = LostValues { keyspace: "default".into(), keys, skipped_writes: 1 };
-    assert_eq!(rescue::make(&mut disk, &survivors, &options).unwrap().lost, [lost]);
+    assert_eq!(rescue::choose(&survivors).unwrap().lost_values, [lost]);
+    rescue::make(&mut disk, &survivors, &options).unwrap();
     let mut rescued = Cluster::alone(disk);
     rescued.run(Cluster::led);
     assert_eq!(

@@ -3,7 +3,7 @@
 
 use super::copy::GroupCopy;
 use super::history::History;
-use super::report::{Chosen, CopySummary, RescueError, RescuePlan};
+use super::report::{Chosen, CopySummary, LostValues, RescueError, RescuePlan};
 use super::survivor::Survivor;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -27,9 +27,28 @@ use node::state::machine::GroupMachine;
 /// Fails if the directories belong to different clusters, or if none of them contains a readable
 /// member list.
 pub fn choose(survivors: &[Survivor]) -> Result<RescuePlan, RescueError> {
-    let mut plan = report(&BestCopies::of(survivors)?, survivors)?;
+    let best = BestCopies::of(survivors)?;
+    let mut plan = report(&best, survivors)?;
     plan.older_copies = older_copies(&plan, survivors);
+    let shards = plan.shards.iter_mut();
+    plan.lost_values =
+        shards.filter_map(|it| lost_values(best.groups.get(&it.group)?, it)).collect();
     Ok(plan)
+}
+
+/// Reads a shard's large values, and deducts the keys of those that are lost from its summary.
+fn lost_values(copy: &GroupCopy, shard: &mut Chosen) -> Option<LostValues> {
+    let mut machine = copy.machine.clone();
+    let state = machine.service_mut()?;
+    let keys = copy.drop_lost_values(state);
+    shard.held.as_mut()?.keys = state.summary().keys;
+    let skipped_writes = copy.skipped_writes;
+    let keyspace = shard.keyspace.clone();
+    (skipped_writes > 0 || !keys.is_empty()).then_some(LostValues {
+        keyspace,
+        keys,
+        skipped_writes,
+    })
 }
 
 /// See [`RescuePlan::older_copies`].
@@ -111,6 +130,7 @@ fn report(best: &BestCopies, survivors: &[Survivor]) -> Result<RescuePlan, Rescu
         drops_newer_shards: best.drops_newer_shards,
         lost_keyspaces: lost_keyspaces.into_iter().collect(),
         older_copies: Vec::new(),
+        lost_values: Vec::new(),
     })
 }
 
@@ -330,16 +350,21 @@ impl BestCopies {
                 last_written = last_written.max(last.index);
             }
         }
+        let keys_of = |it: &GroupCopy| it.machine.service().map_or(0, |it| it.summary().keys);
+        // An empty ZooKeeper tree has a few built-in znodes.
+        let empty = copy.machine.kind().map(|it| GroupCopy::empty(group, it, copy.protocol));
+        let lost_entries = last_written.max(last_committed).0 - index.0;
         let summary = CopySummary {
             node: String::from(history.source.node()),
             is_quarantined: history.is_quarantined,
             index,
             term: copy.place.ballot.round,
             revision: copy.revision(),
-            keys: copy.machine.service().map_or(0, |it| it.summary().keys),
+            keys: keys_of(&copy),
             committed_revision,
             unconfirmed_entries: uncommitted.len() as u64,
-            lost_entries: last_written.max(last_committed).0 - index.0,
+            lost_entries,
+            is_emptied: lost_entries > 0 && empty.is_some_and(|it| keys_of(&copy) <= keys_of(&it)),
         };
         // A copy without all of its initial data is missing arbitrary keys, and not just the latest
         // writes.

@@ -2,7 +2,7 @@
 
 use super::best::BestCopies;
 use super::copy::GroupCopy;
-use super::report::{LostValues, RescueError, RescueOptions, Rescued};
+use super::report::{RescueError, RescueOptions, Rescued};
 use super::survivor::Survivor;
 use crate::import::{ImportError, NewDirectory, NewReplica};
 use alloc::string::ToString;
@@ -53,7 +53,6 @@ pub fn make(
         }
     }
     let mut groups = Vec::new();
-    let mut lost = Vec::new();
     for (group, copy) in copies {
         let since = metadata.keyspaces().shard(group).and_then(|shard| shard.since(node));
         let incarnation = since.map_or(incarnation, |since| Incarnation(since.0));
@@ -66,7 +65,7 @@ pub fn make(
             true => GroupCopy::empty(group, service.unwrap_or_default(), copy.protocol),
             false => copy,
         };
-        let machine = new_state(group, &copy, &metadata, options, &mut lost)?;
+        let machine = new_state(&copy, &metadata, options)?;
         let members = match metadata.keyspaces().shard(group) {
             Some(_) => members.clone().since(incarnation.0),
             None => members.clone(),
@@ -91,30 +90,25 @@ pub fn make(
     };
     let identity = new_identity(owner, &options.member.name, &bootstrap);
     identity::store(disk, &identity).map_err(ImportError::Identity)?;
-    Ok(Rescued { cluster, node, lost })
+    Ok(Rescued { cluster, node })
 }
 
 /// Returns the state that a group starts with in the new cluster.
 fn new_state(
-    group: GroupId,
     copy: &GroupCopy,
     metadata: &Metadata,
     options: &RescueOptions,
-    lost: &mut Vec<LostValues>,
 ) -> Result<GroupMachine, RescueError> {
     let mut machine = copy.machine.clone();
     let Some(state) = machine.service_mut() else {
         return Ok(GroupMachine::Metadata(metadata.clone()));
     };
-    let skipped_writes = copy.skipped_writes;
-    if skipped_writes > 0 && !options.drops_lost_values {
+    if copy.skipped_writes > 0 && !options.drops_lost_values {
         return Err(RescueError::LostValue { node: copy.node().into() });
     }
     state.raise(options.bump.amount(state.revision().0).map_err(ImportError::Bump)?);
-    let keys = if options.drops_lost_values { copy.drop_lost_values(state) } else { Vec::new() };
-    if skipped_writes > 0 || !keys.is_empty() {
-        let keyspace = metadata.keyspaces().of_shard(group).map_or("default", |it| &it.name).into();
-        lost.push(LostValues { keyspace, keys, skipped_writes });
+    if options.drops_lost_values {
+        copy.drop_lost_values(state);
     }
     Ok(machine)
 }

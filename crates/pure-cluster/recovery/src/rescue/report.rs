@@ -49,6 +49,9 @@ pub struct RescuePlan {
     /// Pairs of a keyspace that has lost shards, and a node whose directory still has data from before
     /// that keyspace was rebuilt. Such data can only be recovered with the older metadata.
     pub older_copies: Vec<(String, String)>,
+    /// The shards with large values that are missing from every directory. The recovery needs
+    /// [`RescueOptions::drops_lost_values`] if there are any.
+    pub lost_values: Vec<LostValues>,
 }
 
 impl RescuePlan {
@@ -56,8 +59,10 @@ impl RescuePlan {
     /// stale copy.
     #[must_use]
     pub fn has_missing_shards(&self) -> bool {
-        !self.unknown_groups.is_empty()
-            || self.shards.iter().any(|it| it.held.is_none() || it.is_outdated || it.is_replaced)
+        let is_missing = |it: &Chosen| {
+            it.held.as_ref().is_none_or(|it| it.is_emptied) || it.is_outdated || it.is_replaced
+        };
+        !self.unknown_groups.is_empty() || self.shards.iter().any(is_missing)
     }
 }
 
@@ -101,6 +106,8 @@ pub struct CopySummary {
     /// The number of later entries that are known to have existed but cannot be recovered. This is
     /// a lower bound, because destroyed records and missing directories may have held more.
     pub lost_entries: u64,
+    /// True if entries are lost, and the remaining ones leave the shard without any keys.
+    pub is_emptied: bool,
 }
 
 /// The data that a shard lost because large values were missing from every directory.
@@ -108,9 +115,9 @@ pub struct CopySummary {
 pub struct LostValues {
     /// The name of the shard's keyspace.
     pub keyspace: String,
-    /// The keys that were deleted, each with the revision of its value.
+    /// The keys that are deleted, each with the revision of its value.
     pub keys: Vec<String>,
-    /// The number of logged writes that were skipped because they needed a missing value.
+    /// The number of logged writes that are skipped because they needed a missing value.
     pub skipped_writes: u64,
 }
 
@@ -121,8 +128,6 @@ pub struct Rescued {
     pub cluster: ClusterId,
     /// The ID of the new cluster's only member.
     pub node: NodeId,
-    /// The shards that lost large values.
-    pub lost: Vec<LostValues>,
 }
 
 /// An error during disaster recovery.

@@ -103,7 +103,10 @@ pub enum IdentityError {
     )]
     FlexibleQuorums,
     /// The checksum does not match, or a field is invalid.
-    #[error("{FILE} is damaged ({0}); restore the file, or {REJOIN}")]
+    #[error(
+        "{FILE} is damaged ({0}); restore the file, or {REJOIN}. If this is the only member, \
+         `trimaran recover quorum` may be able to keep all its data"
+    )]
     Damaged(CodecError),
 }
 

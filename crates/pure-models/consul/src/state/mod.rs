@@ -20,11 +20,14 @@ mod txn;
 pub(crate) mod validate;
 
 use crate::acl::Resource;
+use crate::catalog::Check;
 use crate::key::{self, Topic};
-use crate::request::{Action, Command, RowRange, Target, Verb};
+use crate::request::{Action, Command, Op, RowRange, Target, Verb};
 use crate::response::{Failure, Rejection, Response};
 use crate::row::{Event, Row, Value};
 use acl::{Permit, allow};
+use alloc::borrow::Cow;
+use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::{Revision, record};
@@ -123,7 +126,8 @@ impl Data {
 }
 
 /// Runs a command, unless it changes a pair outside `writable`, or locks a pair with a session that
-/// belongs to such pairs. The session's owner could no longer end it in that case.
+/// belongs to such pairs. The session's owner could no longer end it in that case. A command also
+/// must not get an agent to end such a session later.
 fn run_confined(
     table: &mut Table,
     changed_nodes: &mut ChangedNodes,
@@ -131,7 +135,20 @@ fn run_confined(
     writable: &[RowRange],
 ) -> Result<Vec<Arc<Row>>, Vec<Failure>> {
     let is_writable = |key: &[u8]| writable.iter().any(|it| it.contains(key));
-    let ops = if let Action::Txn { ops, .. } = &command.action { &ops[..] } else { &[] };
+    let ops = match &command.action {
+        Action::Txn { ops, .. } => Cow::Borrowed(&ops[..]),
+        Action::Reconcile { agent, update, .. } => update.definitions(&agent.node).into(),
+        _ => Cow::Borrowed(&[][..]),
+    };
+    let mut at_risk: BTreeSet<Bytes> = ops.iter().flat_map(|op| reassigned(table, op)).collect();
+    if let Action::Enroll(it) | Action::Heartbeat { enrollment: it, .. } = &command.action {
+        // The node fails as soon as its new agent stops sending heartbeats.
+        at_risk.insert(key::sessions_of(&it.node.name, ""));
+    }
+    let mut meter = table.meter_mut().clone();
+    let verdict = sessions::may_end_all(table, at_risk, writable, &mut meter);
+    *table.meter_mut() = meter;
+    verdict?;
     for op in ops.iter().filter(|it| it.verb == Verb::Lock) {
         // One pair is enough to tell whose session it is, and keeps the cost of a lock constant.
         if let Target::Pair { session: Some(id), .. } = op.target
@@ -143,6 +160,27 @@ fn run_confined(
     let rows = run(table, changed_nodes, command)?;
     let mut pairs = table.changed().iter().filter(|it| it.starts_with(key::PAIRS.as_bytes()));
     if pairs.all(|key| is_writable(key)) { Ok(rows) } else { Err(Rejection::Denied.into()) }
+}
+
+/// Returns the session lists of the checks that an operation moves to another service, or whose
+/// service it renames. The node's agent may remove such a service, together with its checks.
+fn reassigned(table: &Table, op: &Op) -> Vec<Bytes> {
+    let sessions = |it: &Check| key::sessions_of(&it.node, &it.id);
+    match &op.target {
+        Target::Check(new) if op.verb.stores() => {
+            let old = lookup::check(table, &new.node, &new.id);
+            old.filter(|it| it.service_id != new.service_id).map(sessions).into_iter().collect()
+        }
+        Target::Service(new)
+            if op.verb.stores()
+                && lookup::service(table, &new.node, &new.id)
+                    .is_some_and(|it| it.name != new.name) =>
+        {
+            let rows = table.follow(key::checks_of(&new.node, &new.id));
+            rows.filter_map(|row| row.check()).map(sessions).collect()
+        }
+        _ => Vec::new(),
+    }
 }
 
 fn run(

@@ -130,7 +130,8 @@ fn fill(
         }
         _ if hides_all(&rights, read) => response.is_filtered = true,
         Read::MayFailChecks { node, checks, writable: Some(writable) } => {
-            sessions::may_end_all_of(table, node, checks, writable, meter)?;
+            let lists = checks.iter().map(|id| key::sessions_of(node, id)).collect();
+            sessions::may_end_all(table, lists, writable, meter)?;
         }
         Read::InstancesUnless(_, known) if *known == response.index => {}
         Read::OwnToken | Read::OwnRights { .. } => {

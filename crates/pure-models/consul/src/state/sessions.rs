@@ -12,9 +12,9 @@ use crate::row::{Pair, Row, Session, Value};
 use crate::uuid::Uuid;
 use alloc::collections::BTreeSet;
 use alloc::format;
-use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use bytes::Bytes;
 use model::Meter;
 
 pub(super) fn create(
@@ -63,17 +63,15 @@ pub(super) fn end_all_of(table: &mut Table, node: &str, check_id: &str) {
     table.delete_each(&rows, |table, row| row.session().into_iter().for_each(|it| end(table, it)));
 }
 
-/// Fails if a session that depends on one of these checks holds a pair outside `writable`.
-pub(super) fn may_end_all_of(
+/// Fails if a session in one of these lists holds a pair outside `writable`. See
+/// [`key::sessions_of`].
+pub(super) fn may_end_all(
     table: &Table,
-    node: &str,
-    checks: &[String],
+    lists: BTreeSet<Bytes>,
     writable: &[RowRange],
     meter: &mut Meter,
 ) -> Result<(), Rejection> {
-    let checks = BTreeSet::from_iter(checks);
-    let rows = checks.into_iter().flat_map(|id| table.follow(key::sessions_of(node, id)));
-    let rows = rows.inspect(|_| meter.visit(0));
+    let rows = lists.into_iter().flat_map(|it| table.follow(it)).inspect(|_| meter.visit(0));
     let sessions: BTreeSet<Uuid> = rows.filter_map(|row| Some(row.session()?.id)).collect();
     let pairs = sessions.into_iter().flat_map(|id| table.follow(key::held_by(id)));
     let mut pairs = pairs.inspect(|_| meter.visit(0));

@@ -96,9 +96,9 @@ impl Local {
     pub fn user_check(&self, agent: &Agent) -> Option<Read> {
         let checks = match self {
             Self::Control(_) => return Some(Read::MayControlAgent),
-            Self::Change(change) => agent.checks_at_risk(change),
+            Self::Change(change) => agent.at_risk().of_change(change),
             Self::Update { id, outcome } if outcome.status == Health::Critical => {
-                agent.checks_at_risk_of_failure(id)
+                agent.at_risk().of_failure(id)
             }
             Self::Update { .. } | Self::View(_) | Self::Describe(_) => Vec::new(),
         };

@@ -352,6 +352,23 @@ fn reconfig_adds_and_removes_servers_and_checks_version_and_permissions() {
     ensemble.wait_for_synced_followers(1);
 }
 
+#[test]
+#[ignore = "long"]
+fn a_server_replies_to_the_reconfig_that_removes_it() {
+    let mut ensemble = Ensemble::new("ensemble-own-removal", &[1, 2, 3]);
+    let all = format!("{RECONFIG}{}", ensemble.lines(&[1, 2, 3]));
+    [1, 2, 3].into_iter().for_each(|number| ensemble.start(number, &all));
+    ensemble.client(1).set("/kept", "old").expect("a write");
+    ensemble.wait_until_a_loss_is_tolerated(1);
+    let config = reconfig(&mut ensemble.administrator(3), [None, Some("3"), None], -1)
+        .expect("remove the client's own server");
+    ensemble.running.remove(&3);
+    assert!(config.starts_with(&format!("{}version=", ensemble.lines(&[1, 2]))), "{config}");
+    wait_until("the remaining servers have the same configuration", || {
+        ensemble.client(1).text("/zookeeper/config").is_ok_and(|it| it == config)
+    });
+}
+
 /// Regression test: a role change was ignored, and an observer reported itself as a follower.
 #[test]
 #[ignore = "long"]

@@ -31,6 +31,13 @@ impl Command {
             Self::Etcd(_) | Self::Counter(_) | Self::Consul(_) => 0,
         }
     }
+
+    /// Returns true if the command ends the session of its own connection.
+    #[must_use]
+    pub fn closes_session(&self) -> bool {
+        let command: Option<&zookeeper::Command> = self.try_into().ok();
+        matches!(command, Some(zookeeper::Command::Close { .. }))
+    }
 }
 
 impl Query {

@@ -64,6 +64,9 @@ pub enum CloseReason {
     LeaderFound,
     /// This node has stopped serving.
     Stopped,
+    /// This node has stopped because it was removed from the cluster. The session is still
+    /// confirmed, so the client may be sent a final reply.
+    Removed,
 }
 
 impl ClientOutput {

@@ -189,6 +189,7 @@ impl Lane {
             // Respond to the request that removed this node before the driver shuts down.
             self.control.replies.send_due(&mut self.host, now);
             self.deliver_responses(now, out);
+            self.clients.on_removed(now, out);
         }
         if let Some(why) = self.host.halt.take() {
             self.halt(why, out);

@@ -351,6 +351,20 @@ fn a_session_moves_with_its_ephemeral_znodes_and_its_old_connection_is_closed() 
     assert_eq!(scene.outcome(new), Code::SessionMoved.into());
 }
 
+/// The request starts a renewal, which may find that the session has already been closed.
+#[test]
+fn closing_an_idle_session_gets_a_response() {
+    for leads in [true, false] {
+        let mut scene = Scene::new(3);
+        let client = scene.connect(scene.node(leads), 0);
+        scene.pass(TIMEOUT * 2 / 5);
+        let close = Command::Close { session: client.session };
+        scene.send(client, Body::Write(close.into()), Consistency::LINEARIZABLE);
+        let outcome = scene.outcome(client);
+        assert!(!matches!(outcome, Outcome::Failed { .. }), "{outcome:?}");
+    }
+}
+
 #[test]
 fn responses_are_paused_while_a_client_does_not_read() {
     let mut scene = Scene::new(3);

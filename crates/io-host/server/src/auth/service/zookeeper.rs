@@ -80,16 +80,26 @@ pub(crate) fn setup(dispatcher: &Dispatcher) -> KeyspaceSetup {
     KeyspaceSetup::new(dispatcher, ZOOKEEPER, list)
 }
 
+/// The outcome of a `reconfig`.
+#[derive(Debug)]
+pub(crate) enum Reconfigured {
+    /// The change has completed or was rejected, and this server is still running.
+    Finished(Result<(), Code>),
+    /// The change has completed and removed this server. Contains the new configuration.
+    Removed(String),
+    /// The change may still take effect.
+    Unknown,
+}
+
 /// Changes the membership for a client that the ACL of `/zookeeper/config` has authorized. Waits
 /// until that znode shows the result and the servers with the peer URLs in `running` have joined.
-/// Returns `None` if the outcome is unknown.
 pub(crate) async fn reconfigure(
     dispatcher: &Dispatcher,
     setup: &KeyspaceSetup,
     call: Call,
     change: Reconfiguration,
     running: &[String],
-) -> Option<Result<(), Code>> {
+) -> Reconfigured {
     let call = call.about(KeyspaceId::DEFAULT).permitted_by_acl();
     let request = call.request(Body::ChangeMembers(MemberChange::Reconfigure(change.clone())));
     let (code, why) = match dispatcher.try_request(request, 0).await {
@@ -101,20 +111,20 @@ pub(crate) async fn reconfigure(
         }
         Err(why @ RequestError::Forbidden(_)) => (Code::NoAuth, why.into()),
         Err(why @ RequestError::Bad(_)) => (Code::BadArguments, why.into()),
-        Err(_) => return None,
+        Err(_) => return Reconfigured::Unknown,
+        Ok((Response::Servers(list), _)) => return Reconfigured::Removed(config_text(&list)),
         Ok((response, _)) => {
             if let Response::Blocked(blocked) = response {
                 warn!(why = &*blocked_status(&blocked).text, "reconfig is blocked");
             }
             return timeout(RECONFIG_WAIT_MAX, reconfigured(dispatcher, setup, &change, running))
                 .await
-                .ok()
-                .map(Ok);
+                .map_or(Reconfigured::Unknown, |()| Reconfigured::Finished(Ok(())));
         }
     };
     // The client only receives the error code, so log the reason.
     warn!(why = &*why.text, "rejected reconfig");
-    Some(Err(code))
+    Reconfigured::Finished(Err(code))
 }
 
 const fn code_of(why: MemberError) -> Code {

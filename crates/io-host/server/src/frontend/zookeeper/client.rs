@@ -4,7 +4,7 @@
 use super::service::Service;
 use crate::auth::call::Call;
 use crate::auth::ordered::OrderedConnection;
-use crate::auth::service::zookeeper::{log_in, reconfigure};
+use crate::auth::service::zookeeper::{Reconfigured, log_in, reconfigure};
 use crate::metrics::zookeeper::ClientMeter;
 use crate::os::clock;
 use crate::peer::question::running_participants;
@@ -64,9 +64,12 @@ const WRITE_BYTES_MAX: usize = 256 << 10;
 /// Timeouts for establishing a session, and for sending the final replies before closing.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a removed server waits for the response to a `reconfig` that the lane has already sent.
+const REMOVAL_TIMEOUT: Duration = Duration::from_millis(100);
 
 const BROKEN: Disconnect = Disconnect("the socket was closed");
 const OVER_BUDGET: Disconnect = Disconnect("the client exceeded its memory budget");
+const REMOVED: Disconnect = Disconnect(describe(CloseReason::Removed));
 
 struct Client<'a> {
     service: &'a Service,
@@ -83,6 +86,10 @@ struct Client<'a> {
     /// A reply that is being encoded and will follow `output`. To preserve the order, no output is
     /// taken from the lane until it is done.
     encoding: Option<BoxFuture<'a, Option<Encoded>>>,
+    /// The running `reconfig`, if any.
+    reconfig: Option<BoxFuture<'a, Reconfigured>>,
+    /// The result of a `reconfig` that removed this server, until the lane closes the connection.
+    final_config: Option<String>,
     /// The cost of each outstanding request. `request_bytes` is their sum.
     requests: VecDeque<usize>,
     request_bytes: usize,
@@ -201,6 +208,9 @@ pub(super) async fn serve(
     if why == Disconnect::TOO_MANY_SESSIONS {
         warn!(from = %origin.from, "rejected ZooKeeper client: too many sessions in total or from this address");
     }
+    if why == REMOVED {
+        Box::pin(client.on_removed()).await;
+    }
     let last = async {
         stream.write_all(client.output.get(client.written..).unwrap_or_default()).await?;
         stream.shutdown().await
@@ -234,6 +244,8 @@ impl<'a> Client<'a> {
             output: Vec::new(),
             written: 0,
             encoding: None,
+            reconfig: None,
+            final_config: None,
             requests: VecDeque::new(),
             request_bytes: 0,
             pings: Pings::default(),
@@ -261,7 +273,6 @@ impl<'a> Client<'a> {
         let (mut reader, mut writer) = tokio::io::split(stream);
         let mut connect_timeout = pin!(sleep(CONNECT_TIMEOUT));
         let mut is_flushed = true;
-        let mut reconfig: Option<BoxFuture<'_, _>> = None;
         loop {
             while let Some(login) = self.take_frames()? {
                 Box::pin(self.log_in(login, &mut reader)).await?;
@@ -275,7 +286,7 @@ impl<'a> Client<'a> {
             if let Some(change) = self.protocol.take_reconfiguration() {
                 let Service { dispatcher, setup, .. } = self.service;
                 let call = self.call.clone();
-                reconfig = Some(Box::pin(async move {
+                self.reconfig = Some(Box::pin(async move {
                     let running = running_participants(&dispatcher.peer_tls, &change.joining).await;
                     reconfigure(dispatcher, setup, call, change, &running).await
                 }));
@@ -309,16 +320,41 @@ impl<'a> Client<'a> {
                 read = reader.read_buf(&mut self.input), if is_reading => {
                     read.ok().filter(|count| *count > 0).ok_or(BROKEN)?;
                 }
-                Some(result) = OptionFuture::from(reconfig.as_mut()) => {
-                    reconfig = None;
-                    let result = result.ok_or(Disconnect("the outcome of a reconfig is unknown"))?;
-                    let step = self.protocol.on_reconfigured(result)?;
-                    self.submit(step, 0);
+                Some(outcome) = OptionFuture::from(self.reconfig.as_mut()) => {
+                    self.on_reconfigured(outcome)?;
                 }
                 () = &mut connect_timeout, if !self.protocol.is_established() => {
                     return Err(Disconnect("timed out waiting for the client to establish a session"));
                 }
             }
+        }
+    }
+
+    fn on_reconfigured(&mut self, outcome: Reconfigured) -> Result<(), Disconnect> {
+        self.reconfig = None;
+        match outcome {
+            Reconfigured::Finished(result) => {
+                let step = self.protocol.on_reconfigured(result)?;
+                self.submit(step, 0);
+            }
+            Reconfigured::Removed(config) => self.final_config = Some(config),
+            Reconfigured::Unknown => {
+                return Err(Disconnect("the outcome of a reconfig is unknown"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Appends the reply to the `reconfig` that removed this server, if this client sent it. The
+    /// lane responds to that request before it closes the connection.
+    async fn on_removed(&mut self) {
+        if let Some(reconfig) = self.reconfig.take()
+            && let Ok(Reconfigured::Removed(config)) = timeout(REMOVAL_TIMEOUT, reconfig).await
+        {
+            self.final_config = Some(config);
+        }
+        if let Some(config) = self.final_config.take().filter(|_| !self.pings.holds_output()) {
+            _ = self.protocol.on_removed(config.into(), &mut self.output);
         }
     }
 
@@ -596,6 +632,7 @@ const fn describe(reason: CloseReason) -> &'static str {
         CloseReason::RightsChanged => "a watch event cannot be authorized",
         CloseReason::LeaderFound => "this member is no longer read-only",
         CloseReason::Stopped => "this member is shutting down",
+        CloseReason::Removed => "this member was removed from the cluster",
     }
 }
 

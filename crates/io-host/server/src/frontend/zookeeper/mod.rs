@@ -68,6 +68,8 @@ pub(super) fn serve(
         let service = Arc::clone(&service);
         tasks.spawn(listen::accept(listener, move |socket, from| async move {
             tokio::select! {
+                // A removed server starts closing right after it has produced its final replies.
+                biased;
                 _ = serve_connection(socket, from, &port, &service) => {}
                 () = service.dispatcher.closing() => {}
             }

@@ -54,6 +54,13 @@ impl Membership {
         }
     }
 
+    /// Returns true if `node` has been removed, and no other member is being removed or demoted.
+    pub fn is_last_to_leave(&self, node: NodeId) -> bool {
+        self.gone(node).is_some()
+            && !self.all().any(Member::is_vacating)
+            && self.departing().all(|it| it.id == node)
+    }
+
     fn is_shrinking(&self) -> bool {
         self.all().any(Member::is_vacating) || self.departing().next().is_some()
     }

@@ -314,11 +314,13 @@ impl Clients {
         id: ConnectionId,
         response: &Response,
     ) {
-        let Some(Client { session: Some(session), held, .. }) = self.all.get_mut(&id) else {
+        let Some(Client { session: Some(session), held, queue, .. }) = self.all.get_mut(&id) else {
             return;
         };
         match response {
             Response::Service(response) if response.is_ok() => session.on_renewed(),
+            // The client's own request may have ended the session, and still needs its response.
+            Response::Service(_) if queue.is_closing() => session.on_renewal_failed(cx.now),
             Response::Service(_) => return self.close(cx.out, id, CloseReason::Detached),
             _ => session.on_renewal_failed(cx.now),
         }
@@ -447,6 +449,11 @@ impl Clients {
                 session.on_heard();
             }
         }
+        if client.queue.is_closing() && response.is_ok() {
+            // The session lasted until its client closed it, so no output can mislead the client.
+            client.session = None;
+            cx.out.extend(client.held.drain(..).map(|output| Action::Client { id, output }));
+        }
         let place = client.place.take();
         invariant!(
             I182,
@@ -557,6 +564,13 @@ impl Clients {
     /// Returns the response to [`Body::Watches`].
     pub(crate) fn report(&self, keyspace: KeyspaceId, bytes_max: usize) -> WatchReport {
         self.feeds.get(&keyspace).map(|it| it.subscriptions.report(bytes_max)).unwrap_or_default()
+    }
+
+    /// Closes the connections that have a confirmed session when this node has been removed.
+    pub(crate) fn on_removed(&mut self, now: Time, out: &mut Vec<Action>) {
+        self.close_if(out, CloseReason::Removed, |_, _, client| {
+            client.session.as_ref().is_some_and(|it| it.may_send(now))
+        });
     }
 
     /// Closes all connections when the node stops serving.

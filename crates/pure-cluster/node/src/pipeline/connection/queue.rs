@@ -86,6 +86,12 @@ impl RequestQueue {
         }
     }
 
+    /// Returns true if the oldest request closes the connection's session.
+    pub(super) fn is_closing(&self) -> bool {
+        let oldest = self.requests.front().map(|it| &it.body);
+        matches!(oldest, Some(Body::Write(command)) if command.closes_session())
+    }
+
     /// Ensures that later reads observe at least this position.
     pub(super) fn observe(&mut self, group: GroupId, index: Index) {
         Arc::make_mut(&mut self.seen).advance(group, index);

@@ -34,7 +34,9 @@ use model::servers::Reconfiguration;
 use model::{Forbidden, RequestError};
 pub use step::{Disconnect, Login, Peer, Proof, Step};
 use watch_list::WatchList;
-use zookeeper::{Attachment, Change, Code, Command, Op, Query, Read, Reply, Response};
+use zookeeper::{
+    Attachment, Change, Code, Command, Op, Outcome, Query, Read, Reply, Response, Stat,
+};
 
 const PING_XID: i32 = -2;
 
@@ -232,6 +234,18 @@ impl Connection {
             result.map_or_else(|code| self.reject(code), |()| self.read_configuration());
         self.pending.push_back((xid, expected));
         Ok(step)
+    }
+
+    /// Appends the reply to a `reconfig` that removed this server. A removed server cannot read
+    /// `/zookeeper/config`, so the `Stat` in the reply only has the length of `config`.
+    pub fn on_removed(&mut self, config: Bytes, out: &mut Vec<u8>) -> Result<(), Disconnect> {
+        let (xid, _) = self.reconfig.take().ok_or(Disconnect::NO_REQUEST)?;
+        let data_length = i32::try_from(config.len()).unwrap_or(i32::MAX);
+        let stat = Stat { data_length, ..Stat::default() };
+        let outcomes = Vec::from([Outcome::Data { data: Some(config), stat }]);
+        let header = ReplyHeader { xid, zxid: self.zxid, error: None };
+        ClientReply { expected: Expected::One { opcode: GET_DATA }, header, outcomes }
+            .append_to(out)
     }
 
     fn reject(&self, code: Code) -> (Step, Expected) {

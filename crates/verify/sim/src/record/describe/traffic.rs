@@ -195,6 +195,7 @@ const fn close_reason(why: CloseReason) -> &'static str {
         CloseReason::RightsChanged => "permissions have changed",
         CloseReason::LeaderFound => "a leader is available again",
         CloseReason::Stopped => "the node is stopping",
+        CloseReason::Removed => "the node was removed",
     }
 }
 

@@ -16,14 +16,14 @@ use flags::env::ProcessEnv;
 use futures_util::future::join_all;
 use ingress::task::{self, Workers};
 use proxy::{HostAgent, Order, Proxy, Tokens};
-use server::Listeners;
+use server::{Listeners, bind_udp, listen_tcp};
 use std::ffi::OsString;
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpListener, UdpSocket};
+use tokio::net::UdpSocket;
 use tokio::runtime::Handle;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{mpsc, watch};
@@ -237,8 +237,7 @@ impl Process {
         let mut urls = Vec::new();
         let mut listeners = Vec::new();
         for listen in &self.options.http {
-            let listener =
-                TcpListener::bind(listen.address).await.map_err(cannot_listen(listen.address))?;
+            let listener = listen_tcp(listen.address).map_err(cannot_listen(listen.address))?;
             let scheme = if listen.is_secure { "https" } else { "http" };
             urls.push(format!("{scheme}://{}", listener.local_addr().unwrap_or(listen.address)));
             let config = proxy::Config {
@@ -253,9 +252,10 @@ impl Process {
             listeners.push(task::spawn(proxy.serve(Box::pin(stop))));
         }
         for &wanted in &self.options.dns {
-            let tcp = TcpListener::bind(wanted).await.map_err(cannot_listen(wanted))?;
+            let tcp = listen_tcp(wanted).map_err(cannot_listen(wanted))?;
             let bound = tcp.local_addr().unwrap_or(wanted);
-            let udp = UdpSocket::bind(bound).await.map_err(cannot_listen(bound))?;
+            let udp =
+                bind_udp(bound).and_then(UdpSocket::from_std).map_err(cannot_listen(bound))?;
             urls.push(format!("dns://{bound}"));
             task::spawn(dns::udp::serve(udp, Arc::clone(&resolver)));
             task::spawn(dns::tcp::accept(tcp, Arc::clone(&resolver)));

@@ -12,7 +12,6 @@ use std::ffi::OsString;
 use std::io::{self, Write};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
-use tokio::net::TcpListener;
 
 /// A proxy that has passed its startup checks but has not yet made any changes.
 pub(super) struct PreparedProxy {
@@ -51,7 +50,7 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
         let PreparedProxy { config, address, .. } = prepare(&args)?;
         let mut stop = Stop::listen()?;
         let cannot_listen = |why| Failure::io(&format!("listen on {address}"), &why);
-        let listener = TcpListener::bind(address).await.map_err(cannot_listen)?;
+        let listener = server::listen_tcp(address).map_err(cannot_listen)?;
         let address = listener.local_addr().map_err(cannot_listen)?;
         let proxy =
             Proxy::new(&config, listener).map_err(|why| Failure::arguments(why.to_string()))?;

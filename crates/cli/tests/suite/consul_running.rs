@@ -3,13 +3,16 @@
 
 use crate::as_etcd::{called, words};
 use crate::consul_link::{Host, write};
+use crate::harness::consul::Response;
+use crate::harness::http::Request;
+use crate::harness::network::in_namespaces;
 use crate::harness::{Output, TIMEOUT, directory, output, ports, wait_until};
 use crate::tls::certs;
 use rustix::process::Signal;
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Name, Packet, Question, ResourceRecord, TYPE};
 use std::fs;
-use std::net::UdpSocket;
+use std::net::{TcpStream, UdpSocket};
 use std::path::Path;
 
 fn consul(dir: &Path, line: &str) -> Output {
@@ -36,7 +39,8 @@ fn resolve(at: &str, name: &str, kind: TYPE) -> Vec<ResourceRecord<'static>> {
         CLASS::IN.into(),
         false,
     ));
-    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let own = if at.starts_with('[') { "[::1]:0" } else { "127.0.0.1:0" };
+    let socket = UdpSocket::bind(own).unwrap();
     socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     socket.send_to(&query.build_bytes_vec().unwrap(), at).unwrap();
     let mut bytes = [0; 512];
@@ -109,6 +113,29 @@ fn dns_on_a_wildcard_address_responds_from_the_queried_address() {
     for port in ports {
         assert_eq!(resolve(&format!("127.57.2.9:{port}"), "consul", TYPE::SOA).len(), 1);
     }
+}
+
+#[test]
+#[ignore = "needs network namespaces"]
+fn a_wildcard_address_serves_ipv4_and_ipv6() {
+    in_namespaces("", |_| {
+        output(std::process::Command::new("ip"), &["link", "set", "lo", "up"]).ok();
+        // The listeners must not depend on the system's default.
+        fs::write("/proc/sys/net/ipv6/bindv6only", "1").unwrap();
+        let dir = std::env::current_dir().unwrap();
+        write(&dir, "a.hcl", r#"addresses { http = "0.0.0.0" dns = "0.0.0.0" }"#);
+        for (ip, role) in [("127.0.0.2", ""), ("127.0.0.3", "-dev")] {
+            let host = Host::start(&dir, ip, &format!("-config-file a.hcl {role}"));
+            host.wait_for_status("GET /v1/agent/self", 200);
+            for at in ["127.0.0.1", "[::1]"] {
+                let socket = Request::new("GET /v1/agent/self").send(&format!("{at}:8500"));
+                assert_eq!(socket.and_then(Response::read).unwrap().status, 200);
+                TcpStream::connect(format!("{at}:8600")).unwrap();
+                resolve(&format!("{at}:8600"), "consul", TYPE::SOA);
+            }
+            host.stop(Signal::TERM);
+        }
+    });
 }
 
 #[test]

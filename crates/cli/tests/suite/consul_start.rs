@@ -66,6 +66,18 @@ fn a_client_without_a_server_can_be_joined_later_and_remembers_the_server() {
 }
 
 #[test]
+fn a_server_lists_a_client_as_soon_as_its_join_succeeds() {
+    let dir = directory("consul-start-listed");
+    fs::create_dir_all(&dir).unwrap();
+    let server = Host::start(&dir, "127.78.70.1", "-dev");
+    server.wait_for_status("PUT /v1/kv/k", 200);
+    let client = Host::start(&dir, "127.78.70.2", "");
+    client.wait_for_status("PUT /v1/agent/join/127.78.70.1", 200);
+    let members = server.call("GET /v1/agent/members", "").unwrap().body;
+    assert!(members.contains("127.78.70.2"), "{members}");
+}
+
+#[test]
 fn acls_start_without_tls_if_allowed_and_the_recovery_token_can_join_a_client() {
     let dir = directory("consul-start-acls");
     let tokens = format!(r#"master = "{SECRET}" agent = "{SECRET}" agent_recovery = "rescue""#);

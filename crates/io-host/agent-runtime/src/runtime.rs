@@ -115,6 +115,8 @@ struct Progress {
     settled: Ticket,
     has_contact: bool,
     has_enrolled: bool,
+    /// Whether the servers accepted or rejected the last heartbeat, as opposed to not responding.
+    has_verdict: bool,
 }
 
 /// A completed call or check attempt.
@@ -330,6 +332,10 @@ impl Runtime {
             settled: agent.settled(),
             has_contact: *agent.contact() != Contact::Unknown,
             has_enrolled: agent.has_enrolled(),
+            has_verdict: matches!(
+                agent.contact(),
+                Contact::Alive | Contact::Lost(CallError::Denied(_) | CallError::Rejected(_))
+            ),
         };
         self.progress.send_if_modified(|it| std::mem::replace(it, progress) != progress);
         let is_cut_off = agent.is_cut_off(self.clock.now());
@@ -447,6 +453,13 @@ impl Runtime {
     /// Waits briefly for the result of the first heartbeat.
     pub async fn first_contact(&self) {
         self.wait_for(|it| it.has_contact).await;
+    }
+
+    /// Waits until the servers list this agent as a member or reject it, or until a heartbeat would
+    /// have timed out.
+    pub async fn wait_for_verdict(&self) {
+        let mut progress = self.progress.subscribe();
+        _ = timeout(HEARTBEAT_TIMEOUT, progress.wait_for(|it| it.has_verdict)).await;
     }
 
     /// Waits until the host may create sessions. See [`Agent::has_enrolled`].

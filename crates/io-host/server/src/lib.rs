@@ -29,4 +29,4 @@ pub use runtime::life::run;
 pub use runtime::server::Server;
 pub use runtime::start_driver::Seeds;
 pub use transport::admin_socket;
-pub use transport::listen::{Listeners, is_occupied};
+pub use transport::listen::{Listeners, bind_udp, is_occupied, listen_tcp};

@@ -34,14 +34,16 @@ async fn accept_connections(listener: TcpListener, resolver: Arc<Resolver>) {
             sleep(ACCEPT_PAUSE).await;
             continue;
         };
+        // An IPv6 socket reports an IPv4 client as `::ffff:a.b.c.d`.
+        let from = from.ip().to_canonical();
         let resolver = Arc::clone(&resolver);
         let connection = async move {
             socket.set_nodelay(true).ok()?;
             let query = receive(&mut socket, &resolver).await?;
-            serve(socket, query, from.ip(), &resolver).await
+            serve(socket, query, from, &resolver).await
         };
         let open = Arc::clone(&open);
-        task::spawn(async move { open.run(from.ip(), connection).await });
+        task::spawn(async move { open.run(from, connection).await });
     }
 }
 

@@ -148,6 +148,9 @@ impl Link {
         }
         cluster.members.lock().join(member);
         runtime.retry_now();
+        // The servers only list the agent once they have its heartbeat. A rejection does not fail
+        // the join, because the agent's token may be set afterwards.
+        runtime.wait_for_verdict().await;
         Ok(())
     }
 

@@ -223,13 +223,32 @@ fn bind_dns(address: SocketAddr) -> Result<DnsSockets, ServerError> {
     let mut attempts = if address.port() == 0 { 0..16 } else { 0..0 };
     loop {
         let tcp = bind_one(&address.into())?;
-        let udp = std::net::UdpSocket::bind(tcp.listen.address.tcp().unwrap_or(address));
-        match udp.and_then(|udp| udp.set_nonblocking(true).map(|()| udp)) {
+        match bind_udp(tcp.listen.address.tcp().unwrap_or(address)) {
             Ok(udp) => return Ok(DnsSockets { tcp, udp }),
             Err(_) if attempts.next().is_some() => {}
             Err(why) => return Err(cannot_listen(&tcp.listen.address, why)),
         }
     }
+}
+
+/// Binds a non-blocking UDP socket to the local address of a TCP listener. Like the listener,
+/// `[::]` also serves IPv4, regardless of `net.ipv6.bindv6only`.
+pub fn bind_udp(address: SocketAddr) -> io::Result<std::net::UdpSocket> {
+    let socket = Socket::new(Domain::for_address(address), Type::DGRAM, None)?;
+    if address.is_ipv6() {
+        socket.set_only_v6(false)?;
+    }
+    socket.set_nonblocking(true)?;
+    socket.bind(&address.into())?;
+    Ok(socket.into())
+}
+
+/// Listens on a TCP address. A wildcard address covers IPv4 and, if the machine has it, IPv6. Must
+/// be called within a Tokio runtime.
+pub fn listen_tcp(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = bind(address)?;
+    socket.listen(BACKLOG)?;
+    TcpListener::from_std(socket.into())
 }
 
 /// Binds a Unix socket. A stale socket file from a dead process is replaced, but no other file is.

@@ -209,7 +209,8 @@ fn probe_exchange(data_dir: &Path, swap: fn(&Path, &Path) -> io::Result<()>) -> 
     let [one, other] = &probes;
     let outcome = probes.iter().try_for_each(|it| create(it)).and_then(|()| {
         // Some FUSE file systems ignore the flag, and replace one directory with the other.
-        swap(one, other).and_then(|()| fs::metadata(one).map(drop)).map_err(|why| {
+        let verify = |()| one.exists().then_some(()).ok_or(io::ErrorKind::Unsupported.into());
+        swap(one, other).and_then(verify).map_err(|why| {
             io::Error::other(format!("the file system cannot swap directories atomically: {why}"))
         })
     });

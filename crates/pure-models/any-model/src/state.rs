@@ -334,6 +334,12 @@ impl State {
         each!(State(it) = self => it.protection())
     }
 
+    /// Returns true if clients have no keys here.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        each!(State(it) = self => it.is_empty())
+    }
+
     /// Returns the current statistics.
     #[must_use]
     pub fn summary(&self) -> Summary {

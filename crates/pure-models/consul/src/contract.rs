@@ -109,6 +109,10 @@ impl DataModel for Data {
         self.table.summary()
     }
 
+    fn builtin_keys(&self) -> u64 {
+        self.table.server_count()
+    }
+
     fn hash(&self) -> u64 {
         self.table.digest()
     }

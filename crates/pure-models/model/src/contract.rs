@@ -429,6 +429,11 @@ pub trait DataModel: Checkpoint + Transfer + Default + Clone + Debug {
     /// Returns the current statistics.
     fn summary(&self) -> Summary;
 
+    /// Returns how many of [`Summary::keys`] exist even if no client has stored anything.
+    fn builtin_keys(&self) -> u64 {
+        0
+    }
+
     /// Returns the level of protection provided by the data model's own ACLs.
     fn protection(&self) -> AclCoverage;
 

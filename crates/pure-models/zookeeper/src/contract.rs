@@ -108,6 +108,10 @@ impl DataModel for Data {
         self.statistics()
     }
 
+    fn builtin_keys(&self) -> u64 {
+        crate::state::FIXED.len() as u64
+    }
+
     fn hash(&self) -> u64 {
         self.digest()
     }

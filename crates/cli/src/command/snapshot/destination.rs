@@ -14,7 +14,7 @@ pub(super) fn require_local(path: &Path) -> Result<(), Failure> {
              try: save it to a file, and then copy that"
         )));
     }
-    if path.starts_with("~") {
+    if text.starts_with('~') {
         return Err(Failure::arguments(format!(
             "{text} starts with ~, which only a shell expands\n  try: use an absolute path"
         )));
@@ -56,6 +56,7 @@ mod tests {
             r"\\nas\x",
             "-",
             "~/backups",
+            "~root/backups",
             "/dev/fd/1",
         ];
         assert_eq!(remote.into_iter().find(is_local), None);

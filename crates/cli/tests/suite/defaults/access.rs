@@ -210,6 +210,29 @@ fn a_user_cannot_borrow_the_permissions_of_an_agent() {
 }
 
 #[test]
+fn an_agent_with_a_users_token_can_restart_without_ending_the_sessions_of_others() {
+    let machine = Machine::new("defaults-agent-restart");
+    let [port] = ports();
+    let _node =
+        machine.start_protected(&[&format!("--listen-consul-urls=http://127.0.0.1:{port}")]);
+    machine.as_administrator("keyspace create consul").ok();
+    let [root, shop] = enable_shop(&machine);
+    let mut agent = Agent::new("defaults-agent-restart", &machine.url);
+    agent.write("token", &shop);
+    agent.add_flags(&["--token-file", text(&agent.path("token"))]);
+    agent.start();
+    let http = agent.http;
+    let create = || consul(http, &root, "PUT /v1/session/create", "").json()["ID"].clone();
+    let lock = format!("PUT /v1/kv/bank/leader?acquire={}", create().as_str().unwrap());
+    assert_eq!(consul(port, &root, &lock, "").json(), true);
+    agent.stop(rustix::process::Signal::KILL);
+    agent.start();
+    // A session can only be created once the servers have accepted the agent.
+    assert!(create().is_string());
+    assert!(consul(port, &root, "GET /v1/kv/bank/leader", "").json()[0]["Session"].is_string());
+}
+
+#[test]
 fn a_user_cannot_end_a_session_whose_keys_it_cannot_write() {
     let machine = Machine::new("defaults-sessions");
     let [port] = ports();

@@ -24,7 +24,7 @@ fn assert_private(file: &Path) {
 
 impl Machine {
     /// Starts a node that may not admit anonymous clients.
-    fn start_protected(&self, flags: &[&str]) -> Running {
+    pub(crate) fn start_protected(&self, flags: &[&str]) -> Running {
         let node = self.spawn(&[&["--bcrypt-cost=4"], flags].concat());
         wait_until("the node is ready", || self.as_administrator("status").out.contains("member"));
         self.as_administrator("put ready 1").ok();
@@ -38,7 +38,7 @@ impl Machine {
         self.as_stranger(&format!("recover cluster {backup} --data-dir=data {peer}")).ok();
     }
 
-    fn log(&self) -> String {
+    pub(crate) fn log(&self) -> String {
         fs::read_to_string(self.home.join("log")).unwrap()
     }
 }

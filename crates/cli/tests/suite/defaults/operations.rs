@@ -2,6 +2,8 @@
 
 use super::assert_fails;
 use crate::closed::Machine;
+use crate::consul::served;
+use crate::harness::zookeeper::Client;
 use crate::harness::{Cluster, Running, command, run, wait_until};
 use std::fs;
 
@@ -95,16 +97,31 @@ fn damage_log(machine: &Machine, text: &str) {
 
 #[test]
 fn a_recovery_needs_consent_if_a_damaged_record_leaves_a_shard_empty() {
-    let machine = Machine::new("defaults-emptied");
-    let node = machine.start(&[]);
-    for key in ["the-first-key", "second", "third"] {
-        machine.as_stranger(&format!("put {key} 1")).ok();
+    for api in ["etcd", "zookeeper", "consul"] {
+        let machine = Machine::new(&format!("defaults-emptied-{api}"));
+        let [zookeeper, consul] = crate::harness::ports();
+        let node = machine.start_protected(&[
+            &format!("--listen-zookeeper-urls=tcp://127.0.0.1:{zookeeper}"),
+            &format!("--listen-consul-urls=http://127.0.0.1:{consul}"),
+        ]);
+        machine.as_administrator("del ready").ok();
+        for key in ["the-first-key", "second", "third"] {
+            match api {
+                "etcd" => _ = machine.as_administrator(&format!("put {key} 1")).ok(),
+                "zookeeper" => {
+                    _ = Client::connect(zookeeper, 0, None)
+                        .create(&format!("/{key}"), "", 0)
+                        .unwrap()
+                }
+                _ => _ = served(&format!("127.0.0.1:{consul}"), &format!("PUT /v1/kv/{key}"), ""),
+            }
+        }
+        drop(node);
+        damage_log(&machine, "the-first-key");
+        let line = "recover quorum data --into=new";
+        assert_fails(machine.as_stranger(line), "--allow-missing-shards");
+        machine.as_stranger(&format!("{line} --allow-missing-shards")).ok();
     }
-    drop(node);
-    damage_log(&machine, "the-first-key");
-    let line = "recover quorum data --into=new";
-    assert_fails(machine.as_stranger(line), "--allow-missing-shards");
-    machine.as_stranger(&format!("{line} --allow-missing-shards")).ok();
 }
 
 #[test]

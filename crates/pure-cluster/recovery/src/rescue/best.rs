@@ -350,9 +350,6 @@ impl BestCopies {
                 last_written = last_written.max(last.index);
             }
         }
-        let keys_of = |it: &GroupCopy| it.machine.service().map_or(0, |it| it.summary().keys);
-        // An empty ZooKeeper tree has a few built-in znodes.
-        let empty = copy.machine.kind().map(|it| GroupCopy::empty(group, it, copy.protocol));
         let lost_entries = last_written.max(last_committed).0 - index.0;
         let summary = CopySummary {
             node: String::from(history.source.node()),
@@ -360,11 +357,11 @@ impl BestCopies {
             index,
             term: copy.place.ballot.round,
             revision: copy.revision(),
-            keys: keys_of(&copy),
+            keys: copy.machine.service().map_or(0, |it| it.summary().keys),
             committed_revision,
             unconfirmed_entries: uncommitted.len() as u64,
             lost_entries,
-            is_emptied: lost_entries > 0 && empty.is_some_and(|it| keys_of(&copy) <= keys_of(&it)),
+            is_emptied: lost_entries > 0 && copy.machine.service().is_some_and(|it| it.is_empty()),
         };
         // A copy without all of its initial data is missing arbitrary keys, and not just the latest
         // writes.

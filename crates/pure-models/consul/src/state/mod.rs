@@ -22,6 +22,7 @@ pub(crate) mod validate;
 use crate::acl::Resource;
 use crate::catalog::Check;
 use crate::key::{self, Topic};
+use crate::presence::Liveness;
 use crate::request::{Action, Command, Op, RowRange, Target, Verb};
 use crate::response::{Failure, Rejection, Response};
 use crate::row::{Event, Row, Value};
@@ -141,8 +142,10 @@ fn run_confined(
         _ => Cow::Borrowed(&[][..]),
     };
     let mut at_risk: BTreeSet<Bytes> = ops.iter().flat_map(|op| reassigned(table, op)).collect();
-    if let Action::Enroll(it) | Action::Heartbeat { enrollment: it, .. } = &command.action {
-        // The node fails as soon as its new agent stops sending heartbeats.
+    if let Action::Enroll(it) | Action::Heartbeat { enrollment: it, .. } = &command.action
+        && lookup::presence(table, &it.node.name).is_none_or(|it| it.liveness == Liveness::Left)
+    {
+        // The node fails as soon as its first agent stops sending heartbeats.
         at_risk.insert(key::sessions_of(&it.node.name, ""));
     }
     let mut meter = table.meter_mut().clone();

@@ -527,6 +527,11 @@ impl Table {
         (self.totals.bytes - self.totals.tombstone_bytes) as u64 + self.timers.bytes_held()
     }
 
+    /// Returns the number of instances of the servers' own service.
+    pub(crate) fn server_count(&self) -> u64 {
+        self.count(key::instances(crate::catalog::MEMBERS))
+    }
+
     pub(crate) fn summary(&self) -> Summary {
         let keys = [key::PAIRS, key::SERVICES].map(|table| self.count(table)).iter().sum();
         let bytes = self.totals.bytes as u64 + self.timers.bytes_held();

@@ -461,6 +461,11 @@ impl<M: DataModel> Machine<M> {
         self.data.sweep(budget)
     }
 
+    /// Returns true if clients have no keys here.
+    pub fn is_empty(&self) -> bool {
+        self.data.summary().keys <= self.data.builtin_keys()
+    }
+
     /// Returns the data model's statistics, adding the size of the cached responses and the alarm
     /// for the current shortage, if any.
     pub fn summary(&self) -> Summary {

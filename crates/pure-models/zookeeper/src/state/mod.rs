@@ -32,7 +32,7 @@ pub(crate) use znodes::ZNODE_COST;
 use znodes::{Znode, Znodes};
 
 /// These znodes always exist.
-const FIXED: [&str; 4] = ["/", "/zookeeper", CONFIG, QUOTAS];
+pub(crate) const FIXED: [&str; 4] = ["/", "/zookeeper", CONFIG, QUOTAS];
 
 /// The maximum number of znodes that one log entry deletes automatically. Any remaining ones are
 /// deleted by [`Command::Clean`].

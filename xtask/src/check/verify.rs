@@ -56,7 +56,7 @@ pub(crate) fn fix() -> Result {
         "cargo test -p consensus --test suite transcripts::",
     )?;
     shell::run(&[("UPDATE_TRANSCRIPTS", "1")], "cargo test -p startup --lib transcripts::")?;
-    shell::run(&[("UPDATE_REFERENCE", "1")], "cargo test -p cli -p flags --lib reference")?;
+    shell::run(&[("UPDATE_REFERENCE", "1")], "cargo test -p api -p cli -p flags --lib reference")?;
     println!("fix: done; review the diff before committing");
     Ok(())
 }

@@ -171,10 +171,10 @@ async fn get(args: &UserGetArgs, context: &ClientContext) -> Result<(), Failure>
     if !args.detail {
         return write(print::user(context.format.lines()?, &name, &response));
     }
-    write(format!("User: {name}\n"))?;
+    write(format!("User: {name}\n").into_bytes())?;
     for name in response.roles {
         let response = context.client.send(AuthRoleGetRequest { role: name.clone() }).await?;
-        write(b"\n")?;
+        write("\n")?;
         write(print::role(context.printer()?, &name, &response))?;
     }
     Ok(())

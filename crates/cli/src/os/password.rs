@@ -1,8 +1,9 @@
 //! Reads passwords without echoing them.
 
 use crate::failure::Failure;
+use base::text::TextError;
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
-use std::io::{self, Stdin, Write};
+use std::io::{self, BufRead, Stdin, Write};
 
 /// Prompts for a password. If stdin is not a terminal, reads a line from it instead.
 pub(crate) fn prompt(question: &str) -> Result<String, Failure> {
@@ -12,15 +13,28 @@ pub(crate) fn prompt(question: &str) -> Result<String, Failure> {
     let mut hidden = shown.clone();
     hidden.local_modes.remove(LocalModes::ECHO);
     let _ = tcsetattr(&stdin, OptionalActions::Flush, &hidden);
-    let line = read(&stdin);
+    let line = read_line(&stdin);
     let _ = tcsetattr(&stdin, OptionalActions::Flush, &shown);
     let _ = writeln!(io::stderr());
-    line
+    decoded(base::text::decode(&line?).map(|it| it.trim_end_matches(['\r', '\n'])))
 }
 
-/// Reads one line from stdin.
+/// Reads a password from a file or a pipe on stdin.
 pub(crate) fn read(stdin: &Stdin) -> Result<String, Failure> {
-    let mut line = String::new();
-    stdin.read_line(&mut line).map_err(|why| Failure::io("read a password", &why))?;
-    Ok(line.trim_end_matches(['\r', '\n']).to_owned())
+    decoded(base::text::password(&read_line(stdin)?))
+}
+
+fn read_line(stdin: &Stdin) -> Result<Vec<u8>, Failure> {
+    let mut line = Vec::new();
+    stdin
+        .lock()
+        .read_until(b'\n', &mut line)
+        .map_err(|why| Failure::io("read a password", &why))?;
+    Ok(line)
+}
+
+fn decoded(password: Result<&str, TextError>) -> Result<String, Failure> {
+    password
+        .map(str::to_owned)
+        .map_err(|why| Failure::input(format!("cannot read a password: {why}")))
 }

@@ -5,6 +5,7 @@ use super::object::{Json, Object};
 use super::table::Table;
 use diagnosis::doctor::finding::{DoctorReport, Finding};
 use diagnosis::health::exposure::{ClusterExposure, ExposedListener, Power};
+use diagnosis::text::escape;
 use std::fmt::Write;
 
 const TITLES: [&str; 5] = ["Severity", "Check", "Problem", "Impact", "Remedy"];
@@ -12,26 +13,33 @@ const LISTENER_TITLES: [&str; 7] =
     ["Listener", "TLS", "Read", "Write", "Administer", "Node", "Address"];
 
 /// Formats the report: two lines per finding, followed by the listeners and a summary line.
-pub(crate) fn report(format: Format, report: &DoctorReport) -> Vec<u8> {
+/// `escape_finding` escapes the text of a finding.
+pub(crate) fn report(
+    format: Format,
+    report: &DoctorReport,
+    escape_finding: fn(&str) -> String,
+) -> Vec<u8> {
     let row = |(check, finding): &(&str, Finding)| {
         let Finding { severity, problem, impact, hint } = finding.clone();
         [severity.word().to_owned(), (*check).to_owned(), problem, impact, hint]
     };
     let rows: Vec<_> = report.findings.iter().map(row).collect();
     let listeners = report.exposure.as_ref().map(|it| exposure(format, it)).unwrap_or_default();
+    let summary = escape(&report.summary());
     match format {
         Format::Lines(Lines::Json) => json(report, &Table::new(TITLES, rows)).line(),
         Format::Lines(Lines::Simple) => {
             let mut out = String::new();
             for [severity, _, problem, impact, hint] in &rows {
+                let [problem, impact, hint] = [problem, impact, hint].map(|it| escape_finding(it));
                 let _ = writeln!(out, "{severity:<8} {problem}: {impact}\n         try: {hint}");
             }
             let gap = if rows.is_empty() { "" } else { "\n" };
-            format!("{out}{gap}{listeners}{}\n", report.summary()).into_bytes()
+            format!("{out}{gap}{listeners}{summary}\n").into_bytes()
         }
         Format::Lines(Lines::Fields | Lines::Protobuf) | Format::Table => {
             let mut out = Table::new(TITLES, rows).print(format);
-            out.extend(format!("{listeners}{}\n", report.summary()).into_bytes());
+            out.extend(format!("{listeners}{summary}\n").into_bytes());
             out
         }
     }
@@ -66,7 +74,7 @@ fn exposure(format: Format, exposure: &ClusterExposure) -> String {
             }
         }
     }
-    let mut out = exposure.summary().join("\n");
+    let mut out = Vec::from_iter(exposure.summary().iter().map(|it| escape(it))).join("\n");
     if out.is_empty() {
         out.push_str("cannot determine whether the cluster is open or closed");
     }
@@ -79,7 +87,7 @@ fn exposure(format: Format, exposure: &ClusterExposure) -> String {
         out.push_str("owner only: the OS root user and the server's own user have full access\n");
     }
     if !exposure.unlisted.is_empty() {
-        let names = exposure.unlisted.join(", ");
+        let names = escape(&exposure.unlisted.join(", "));
         let _ = writeln!(out, "no listener information was reported by {names}");
     }
     out + "\n"
@@ -124,7 +132,7 @@ mod tests {
     fn output(format: Lines, findings: Vec<(&'static str, Finding)>) -> String {
         let all =
             DoctorReport { checks: 9, findings, unknown: Vec::new(), remark: None, exposure: None };
-        String::from_utf8(report(Format::Lines(format), &all)).unwrap()
+        String::from_utf8(report(Format::Lines(format), &all, escape)).unwrap()
     }
 
     #[test]

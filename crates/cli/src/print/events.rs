@@ -3,6 +3,7 @@
 use super::format::{Format, Lines};
 use super::object::Object;
 use super::table::Table;
+use diagnosis::text::escape;
 use std::fmt::Write;
 
 /// An event recorded by a member.
@@ -27,6 +28,7 @@ pub(crate) fn events(format: Format, events: &[MemberEvent]) -> Vec<u8> {
         }
         Format::Lines(Lines::Simple) => {
             for MemberEvent { at_ms, node, code, text } in events {
+                let [node, code, text] = [node, code, text].map(|it| escape(it));
                 let _ = writeln!(out, "{}  {node:<4}  {code:<12}  {text}", time(*at_ms));
             }
         }

@@ -3,6 +3,7 @@
 use super::format::{Format, Lines};
 use super::object::{Json, Object};
 use super::table::Table;
+use diagnosis::text::escape;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -139,7 +140,7 @@ pub(crate) fn instances(format: Format, instances: &[Instance]) -> Vec<u8> {
 /// Formats the output of `service register` and `service deregister`.
 pub(crate) fn changed(format: Lines, verb: &str, id: &str) -> Vec<u8> {
     match format {
-        Lines::Simple => format!("{verb} {id}\n").into_bytes(),
+        Lines::Simple => format!("{verb} {}\n", escape(id)).into_bytes(),
         Lines::Json => Object::default().with("id", id).line(),
         Lines::Fields | Lines::Protobuf => format!("\"ID\" : {id:?}\n").into_bytes(),
     }

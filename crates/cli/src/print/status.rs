@@ -11,6 +11,7 @@ use diagnosis::health::{ClusterHealth, HealthState, KeyspaceHealth, NodeHealth};
 use diagnosis::memory::LowMemory;
 use diagnosis::size::size;
 use diagnosis::summary::MemberSummary;
+use diagnosis::text::escape;
 use diagnosis::upgrade::{self, FINISH, Upgrade};
 use std::fmt::Write;
 
@@ -25,19 +26,19 @@ const KEYSPACE_TITLES: [&str; 7] =
 
 /// Formats a one-line summary, followed by one line per problem.
 pub(crate) fn headline(health: &ClusterHealth) -> String {
-    let mut out = format!("{}\n", health.sentence());
+    let mut out = format!("{}\n", escape(&health.sentence()));
     for problem in &health.problems {
-        let _ = writeln!(out, "  {problem}");
+        let _ = writeln!(out, "  {}", escape(problem));
     }
     if let Some(hint) = &health.hint {
-        let _ = writeln!(out, "  try: {hint}");
+        let _ = writeln!(out, "  try: {}", escape(hint));
     }
     let exposure = health.exposure();
     for line in exposure.summary() {
-        let _ = writeln!(out, "{line}");
+        let _ = writeln!(out, "{}", escape(&line));
     }
     for opening in exposure.openings() {
-        let _ = writeln!(out, "exposed: {opening}");
+        let _ = writeln!(out, "exposed: {}", escape(&opening.to_string()));
     }
     if let Some(upgrade) = health.upgrade.as_ref().filter(|it| it.is_under_way()) {
         let _ = write!(out, "upgrade: {}", upgrade_headline(upgrade));
@@ -100,7 +101,7 @@ pub(crate) fn encryption(format: Format, members: &[(String, Option<EncryptionSt
         }
         Format::Lines(Lines::Fields | Lines::Protobuf) => format!("\"State\" : \"{worst}\"\n\n"),
         Format::Lines(Lines::Simple) | Format::Table => {
-            format!("{}\n", encryption::headline(&stages))
+            format!("{}\n", escape(&encryption::headline(&stages)))
         }
     }
     .into_bytes();
@@ -109,10 +110,11 @@ pub(crate) fn encryption(format: Format, members: &[(String, Option<EncryptionSt
 }
 
 fn upgrade_headline(upgrade: &Upgrade) -> String {
+    let state = escape(&upgrade.to_string());
     if upgrade.is_under_way() && upgrade.awaited.is_empty() {
-        format!("{upgrade}\n  try: {FINISH}\n")
+        format!("{state}\n  try: {FINISH}\n")
     } else {
-        format!("{upgrade}\n")
+        format!("{state}\n")
     }
 }
 
@@ -158,6 +160,7 @@ pub(crate) fn cluster_health(format: Format, health: &ClusterHealth) -> Vec<u8> 
     if format == Format::Lines(Lines::Simple) {
         out.extend(replica_note(health).unwrap_or_default().into_bytes());
         for low in low_memory {
+            let low = escape(&low.to_string());
             out.extend(format!("\n{low}. For advice, run: trimaran doctor\n").into_bytes());
         }
     }

@@ -2,6 +2,7 @@
 
 use super::format::{Format, Lines};
 use super::object::{Json, Object};
+use diagnosis::text::escape;
 use std::fmt::Write;
 
 /// A table in which every row has one cell per column title.
@@ -32,8 +33,8 @@ impl Table {
     /// Formats the table for Trimaran's own commands.
     pub(super) fn print(&self, format: Format) -> Vec<u8> {
         match format {
-            Format::Table => self.boxed().into_bytes(),
-            Format::Lines(Lines::Simple) => self.columns(&self.head()).into_bytes(),
+            Format::Table => self.escaped().boxed().into_bytes(),
+            Format::Lines(Lines::Simple) => self.escaped().columns(&self.head()).into_bytes(),
             Format::Lines(Lines::Json) => self.json().line(),
             Format::Lines(Lines::Fields | Lines::Protobuf) => {
                 let mut out = String::new();
@@ -52,7 +53,7 @@ impl Table {
     /// otherwise.
     pub(super) fn print_as_etcdctl(&self, format: Format) -> Vec<u8> {
         if format == Format::Table {
-            return self.print(format);
+            return self.boxed().into_bytes();
         }
         self.rows.iter().map(|row| row.join(", ") + "\n").collect::<String>().into_bytes()
     }
@@ -63,6 +64,12 @@ impl Table {
             let cells = self.titles.iter().map(|title| title.to_lowercase()).zip(row);
             cells.fold(Object::default(), |object, (title, cell)| object.omit_empty(&title, cell))
         }))
+    }
+
+    /// Escapes the cells. This must happen before they are measured.
+    fn escaped(&self) -> Self {
+        let cells = |row: &Vec<String>| Vec::from_iter(row.iter().map(|cell| escape(cell)));
+        Self { titles: self.titles.clone(), rows: self.rows.iter().map(cells).collect() }
     }
 
     fn head(&self) -> Vec<String> {
@@ -109,7 +116,7 @@ impl Table {
 /// Aligns rows like the Consul CLI, which does not uppercase its titles.
 pub(crate) fn as_consul(titles: Vec<&'static str>, rows: Vec<Vec<String>>) -> String {
     let head = Vec::from_iter(titles.iter().map(ToString::to_string));
-    Table { titles, rows }.columns(&head)
+    Table { titles, rows }.escaped().columns(&head)
 }
 
 fn width(text: &str) -> usize {

@@ -1,6 +1,7 @@
 //! Formats a node's startup banner.
 
 use config::ServerConfig;
+use diagnosis::text::{escape, quote};
 
 /// Formats the banner to print on stdout.
 pub(crate) fn of(config: &ServerConfig) -> String {
@@ -15,7 +16,7 @@ pub(crate) fn of(config: &ServerConfig) -> String {
     };
     let endpoints: Vec<&str> =
         config.advertise_client_urls.iter().map(|url| url.trim_start_matches("http://")).collect();
-    let endpoints = endpoints.join(",");
+    let endpoints = quote(&endpoints.join(","));
     let secured = secured(config);
     let keyspaces = config.advertise_keyspace_urls.iter();
     let keyspaces: String =
@@ -40,7 +41,7 @@ pub(crate) fn of(config: &ServerConfig) -> String {
         config.name,
         config.advertise_client_urls.join(", "),
         config.initial_advertise_peer_urls.join(", "),
-        config.data_dir.display(),
+        escape(&config.data_dir.to_string_lossy()),
     )
 }
 

@@ -12,7 +12,6 @@ use config::ServerConfig;
 use flags::agent::{AgentArgs, ConsulServer, Options, log_format, log_level, log_outputs};
 use std::ffi::OsString;
 use std::fs::DirBuilder;
-use std::io::Write;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use tokio::signal::unix::{SignalKind, signal};
@@ -163,7 +162,7 @@ pub(crate) fn validate(words: &[OsString]) -> Result<(), Failure> {
         return Ok(());
     }
     for Objection { setting, why, hint } in notices.warnings {
-        _ = writeln!(std::io::stderr(), "Warning: {setting}: {why}\n  try: {hint}");
+        output::note!("Warning: {setting}: {why}\n  try: {hint}");
     }
     output::write("Configuration is valid!\n")
 }

@@ -20,7 +20,7 @@ use sim_view::picture::Window;
 use sim_view::side_by_side::side_by_side;
 use sim_view::{page, picture};
 use std::ffi::OsString;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::slice;
@@ -68,7 +68,7 @@ fn read(name: &str) -> Result<Scenario, Failure> {
     let named = scenario::text(name).map(ToString::to_string);
     let text = match named {
         Some(text) => text,
-        None if Path::new(name).is_file() => fs::read_to_string(name)
+        None if Path::new(name).is_file() => flags::text_file::read(name)
             .map_err(|error| Failure::io(&format!("read {name}"), &error))?,
         None => {
             let names: Vec<&str> = scenario::named().into_iter().map(|(name, _)| name).collect();

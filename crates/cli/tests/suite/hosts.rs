@@ -116,7 +116,7 @@ fn doctor_lists_the_nodes_and_sessions_that_would_outlive_their_host() {
     site.put("session/create", "{}");
     let passing = r#"{"Node":"external","Address":"a","Check":{"CheckID":"c","Status":"passing"}}"#;
     site.put("catalog/register", passing);
-    let endless = site.put("session/create", r#"{"Node":"external","Checks":["c"]}"#);
+    let endless = site.put("session/create", r#"{"Node":"external","NodeChecks":["c"]}"#);
     let endless = endless["ID"].as_str().expect("an id");
     let has_both = |report: String| {
         let node = r"notice   1 node passes serfHealth without an agent (old\u{1b})";

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use serde_json::{Map, Value as Json};
 
 use crate::error::{Origin, Problem};
-use crate::syntax::{Node, Value};
+use syntax::{Node, Value};
 
 /// A service or check definition from a file. Its fields have not been validated. They are omitted
 /// from `Debug` output, because they may contain a token.

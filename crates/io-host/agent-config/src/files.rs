@@ -4,11 +4,12 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use base::text::TextError;
 use treatment::{Notices, Treatment};
 
 use crate::error::{Origin, Problem};
 use crate::limits::{FILE_BYTES_MAX, FILES_MAX, TOTAL_BYTES_MAX};
-use crate::syntax::{Node, parse_hcl, parse_json};
+use syntax::{Node, is_json, parse_hcl};
 
 const SKIPPED: &str = "as in Consul, a file is read only if its name ends in .json or .hcl";
 
@@ -44,11 +45,11 @@ impl Document {
     /// Parses the document. As in Consul, an empty file is a valid, empty configuration in both
     /// formats.
     pub(crate) fn parse(&self) -> Result<Node, Problem> {
-        let text = self.text.trim_start_matches('\u{feff}');
+        let text = &self.text;
         let parsed = match self.format {
-            Format::Json if !text.trim().is_empty() => parse_json(text),
+            Format::Json if !text.trim().is_empty() => crate::json::parse(text),
             // JSON is valid HCL 1.
-            Format::Hcl if text.trim_start().starts_with('{') => parse_json(text),
+            Format::Hcl if is_json(text) => crate::json::parse(text),
             Format::Json | Format::Hcl => parse_hcl(text),
         };
         parsed.map_err(|error| self.origin.at(error.line).problem(error.message))
@@ -130,10 +131,9 @@ fn read(path: &Path) -> Result<String, Problem> {
     if outcome.map_err(|error| unreadable(path, &error))? > FILE_BYTES_MAX {
         return Err(problem(path, format!("the file is larger than {FILE_BYTES_MAX} bytes")));
     }
-    String::from_utf8(bytes).map_err(|error| {
-        let valid = error.as_bytes().iter().take(error.utf8_error().valid_up_to());
-        let line = 1 + valid.filter(|byte| **byte == b'\n').count();
-        Origin::Path(path.into()).at(line).problem("invalid UTF-8")
+    base::text::decode(&bytes).map(str::to_owned).map_err(|why| match why {
+        TextError::NotUtf8 { line } => Origin::Path(path.into()).at(line).problem("invalid UTF-8"),
+        TextError::TrailingBlank => problem(path, why.to_string()),
     })
 }
 

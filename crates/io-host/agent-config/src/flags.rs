@@ -4,7 +4,7 @@
 use std::ffi::OsString;
 
 use crate::error::{Origin, Problem, unknown};
-use crate::syntax::{Entry, Node, Value};
+use syntax::{Entry, Node, Value};
 
 /// The type of a flag's value.
 #[derive(Clone, Copy, PartialEq)]

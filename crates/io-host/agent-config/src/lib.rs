@@ -12,10 +12,10 @@ mod definition;
 mod error;
 mod files;
 mod flags;
+mod json;
 pub mod limits;
 mod settings;
 mod sources;
-mod syntax;
 
 pub use address::{
     Interface, advertise_address, default_advertise_address, host, resolve_template,

@@ -1,5 +1,7 @@
 //! Defines the limits that apply when loading a configuration.
 
+pub use syntax::DEPTH_MAX;
+
 /// The maximum size of a single file, in bytes.
 pub const FILE_BYTES_MAX: usize = 1 << 20;
 
@@ -9,10 +11,6 @@ pub const TOTAL_BYTES_MAX: usize = 8 << 20;
 /// The maximum number of files. This also limits the number of entries of any type in one
 /// directory.
 pub const FILES_MAX: usize = 4096;
-
-/// The maximum nesting depth of objects and lists. The parsers are recursive, so this bounds their
-/// stack usage.
-pub const DEPTH_MAX: usize = 16;
 
 /// The maximum number of join addresses.
 pub const JOIN_ADDRESSES_MAX: usize = 256;

@@ -10,7 +10,7 @@ use crate::error::{Error, Origin};
 use crate::files::{Document, Files, Format};
 use crate::flags::{self, Flag};
 use crate::settings::Merger;
-use crate::syntax::Value;
+use syntax::Value;
 
 /// The sources of an agent's configuration. Keep this value and call [`Self::load`] again to
 /// reload. `Debug` output shows only the paths.

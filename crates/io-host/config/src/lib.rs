@@ -413,8 +413,8 @@ impl ServerConfig {
     pub fn root_password(&self) -> Result<Option<String>, SecretError> {
         let Some(path) = &self.root_password else { return Ok(None) };
         let wrong = |why| SecretError::RootPassword { path: path.clone(), why };
-        let text = std::fs::read_to_string(path).map_err(wrong)?;
-        match text.lines().next().unwrap_or_default() {
+        let bytes = std::fs::read(path).map_err(wrong)?;
+        match base::text::password(&bytes).map_err(|why| wrong(io::Error::other(why)))? {
             "" => Err(wrong(io::Error::other("the first line is empty"))),
             long if long.len() > PASSWORD_BYTES_MAX => {
                 let why = format!("the password is longer than {PASSWORD_BYTES_MAX} bytes");

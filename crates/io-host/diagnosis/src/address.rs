@@ -1,5 +1,7 @@
 //! Helpers for member URLs and endpoints.
 
+use crate::text::quote;
+
 /// Returns the `host:port` part of a URL.
 pub fn address_of(url: &str) -> &str {
     url.split_once("://").map_or(url, |(_, address)| address).trim_end_matches('/')
@@ -19,7 +21,7 @@ pub fn is_loopback(address: &str) -> bool {
 /// local, the command includes placeholders for the new node's address, which the existing members
 /// must be able to reach.
 pub fn joining(endpoint: &str) -> String {
-    let start = format!("trimaran server --name NAME --join {endpoint}");
+    let start = format!("trimaran server --name NAME --join {}", quote(endpoint));
     if endpoint.starts_with("https://") {
         return format!(
             "{start} --listen-client-urls https://ADDRESS:2379 --listen-peer-urls \

@@ -14,4 +14,5 @@ pub mod plan;
 pub mod rebuild;
 pub mod size;
 pub mod summary;
+pub mod text;
 pub mod upgrade;

@@ -3,8 +3,9 @@
 
 use crate::aes::Aes;
 use base::cipher::{Cipher, KEY_BYTES, Key, MasterKeys};
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use rustix::process::{Pid, Signal, kill_process_group};
-use std::fmt::{self, Write};
+use std::fmt;
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::process::CommandExt;
@@ -131,9 +132,7 @@ pub fn generate() -> String {
 /// Formats a key's secret as a line for a key file.
 #[must_use]
 pub fn to_line(key: &Key) -> String {
-    let mut line = String::new();
-    key.expose().iter().for_each(|byte| _ = write!(line, "{byte:02x}"));
-    line + "\n"
+    HEXLOWER.encode(key.expose()) + "\n"
 }
 
 /// Runs `work` with a timeout. A pipe or a network file system can block forever, so the work runs
@@ -171,19 +170,15 @@ fn run(command: &str, limit: Duration) -> Result<Vec<u8>, Problem> {
     result
 }
 
-fn from_hex(digits: &[u8]) -> Option<[u8; KEY_BYTES]> {
-    let digit = |it: u8| char::from(it).to_digit(16);
-    let (pairs, []) = digits.as_chunks() else { return None };
-    let bytes = pairs.iter().map(|&[high, low]| u8::try_from(digit(high)? << 4 | digit(low)?).ok());
-    bytes.collect::<Option<Vec<u8>>>()?.try_into().ok()
-}
-
 fn parse(bytes: &[u8]) -> Option<MasterKeys> {
-    let lines = bytes.split(|it| *it == b'\n').map(<[u8]>::trim_ascii).filter(|it| !it.is_empty());
+    let from_hex = |line: &str| HEXLOWER_PERMISSIVE.decode(line.as_bytes()).ok()?.try_into().ok();
     let secrets: Vec<[u8; KEY_BYTES]> = match bytes.try_into() {
         Ok(raw) => vec![raw],
         Err(_) if bytes.len() as u64 > BYTES_MAX => return None,
-        Err(_) => lines.map(from_hex).collect::<Option<_>>()?,
+        Err(_) => {
+            let lines = base::text::decode(bytes).ok()?.lines().map(str::trim_ascii);
+            lines.filter(|it| !it.is_empty()).map(from_hex).collect::<Option<_>>()?
+        }
     };
     let mut keys = secrets.into_iter().map(|it| Key::new(Arc::new(Aes), it));
     Some(MasterKeys { current: keys.next()?, former: keys.collect() })

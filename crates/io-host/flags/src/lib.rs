@@ -14,6 +14,7 @@ mod program;
 mod proxy;
 mod resolve;
 mod sources;
+pub mod text_file;
 pub mod value;
 
 pub use self::proxy::ProxyArgs;

@@ -65,8 +65,9 @@ pub enum ServerError {
          {why}\n  \
          try: start the member with its original directory; if that directory is lost, remove \
          the member and add a new one with an empty directory\n  \
-         or, to create a separate cluster from this data: trimaran recover quorum {0} --in-place",
-        path.display()
+         or, to create a separate cluster from this data: trimaran recover quorum {1} --in-place",
+        path.display(),
+        diagnosis::text::quote(&path.to_string_lossy())
     )]
     Copy {
         /// The path of the data directory.

@@ -1,6 +1,7 @@
 //! Issues certificates for clusters that do not have their own certificate authority, and for
 //! tests.
 
+use crate::certificate::blocks;
 use crate::certificate::revocations::RevocationLists;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType,
@@ -8,7 +9,6 @@ use rcgen::{
     RevokedCertParams, SerialNumber,
 };
 use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 use time::{Duration, OffsetDateTime};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
@@ -73,7 +73,8 @@ impl Authority {
     /// Loads an existing CA.
     pub fn load(issued: &Issued) -> Result<Self, String> {
         let key = KeyPair::from_pem(&issued.key).map_err(text)?;
-        let first = CertificateDer::from_pem_slice(issued.certificate.as_bytes()).map_err(text)?;
+        let first = blocks::certificates(issued.certificate.as_bytes())?.into_iter().next();
+        let first = first.ok_or("the file does not contain a PEM certificate")?;
         let (_, parsed) = X509Certificate::from_der(&first).map_err(text)?;
         if *parsed.public_key().subject_public_key.data != *key.public_key_raw() {
             return Err("the first certificate in the file does not match the CA key".into());
@@ -201,8 +202,7 @@ struct ParsedCertificate {
 
 /// Parses one or more PEM-encoded certificates.
 fn parse_certificates(certificates: &str) -> Result<Vec<ParsedCertificate>, String> {
-    let read = |der: Result<CertificateDer<'static>, _>| {
-        let der = der.map_err(|_| "a certificate is not valid PEM")?;
+    let read = |der: CertificateDer<'static>| {
         let (_, parsed) =
             X509Certificate::from_der(&der).map_err(|_| "a certificate is malformed")?;
         let issuer = parsed.issuer().to_string();
@@ -210,7 +210,7 @@ fn parse_certificates(certificates: &str) -> Result<Vec<ParsedCertificate>, Stri
         let public_key = parsed.public_key().subject_public_key.data.to_vec();
         Ok(ParsedCertificate { der, issuer, serial, public_key })
     };
-    let all = CertificateDer::pem_slice_iter(certificates.as_bytes()).map(read);
+    let all = blocks::certificates(certificates.as_bytes())?.into_iter().map(read);
     let all = all.collect::<Result<Vec<_>, String>>()?;
     if all.is_empty() { Err("no PEM certificate found".into()) } else { Ok(all) }
 }

@@ -19,6 +19,7 @@ pub mod limits;
 pub mod memory;
 pub mod mutant;
 pub mod prng;
+pub mod text;
 pub mod time;
 
 pub use id::{

@@ -93,10 +93,15 @@ const fn millis(count: u64) -> Duration {
 
 impl Streak {
     /// Records a result and returns the new status, or `None` if the threshold has not been
-    /// reached. A failure never improves the status.
+    /// reached. A failure never improves the status. As in Consul, a check's first result counts as
+    /// reaching any threshold.
     fn add(&mut self, seen: Health, status: Health, thresholds: Thresholds) -> Option<Health> {
         let fails = seen == Health::Critical;
-        let length = if fails == self.fails { self.length.saturating_add(1) } else { 1 };
+        let length = match self.length {
+            0 => u64::MAX,
+            length if fails == self.fails => length.saturating_add(1),
+            _ => 1,
+        };
         *self = Self { fails, length };
         match fails {
             false => (length >= thresholds.successes_before_passing).then_some(seen),

@@ -91,6 +91,7 @@ pub const ROUTES: &[HttpRoute] = &[
     route("/v1/kv", Consul),
     route("/v1/internal/agent/1", Consul),
     route("/v1/internal/tokenless-agents", Consul),
+    route("/v1/internal/misread-policies", Consul),
     route("/v1/txn", Consul),
     route("/v1/session", Consul),
     route("/v1/event", Consul),

@@ -103,8 +103,8 @@ fn serve_local(agent: &mut Agent, local: Local) -> Option<Reply> {
             _ = agent.update(&id, outcome, &permit, Time::ZERO).ok()?
         }
         Local::View(view) => return Some((view.render)(&agent.view(&permit, &view.wanted))),
-        Local::Describe(render) => {
-            return Some(render(&Description::new(agent.node().clone(), None, Some(&permit))));
+        Local::Describe(render) | Local::Metrics(render) => {
+            return Some(render(&Description::new(agent, None, Some(&permit))));
         }
         Local::Control(_) => {}
     }

@@ -1,6 +1,7 @@
 //! Removes a member permanently. If the member holds shards, it is drained first, which can take a
 //! while.
 
+use super::member::activate_command;
 use super::settle::{POLL_INTERVAL, Progress, settle, shards_left};
 use super::shards::{cluster_status, require_space};
 use super::status::collect_facts;
@@ -55,8 +56,8 @@ pub(crate) async fn remove(
     let Ok(after) = context.client.send(list).await else { return without };
     if without.is_err() && after.drained.contains(&id) {
         write(format!(
-            "{name} is still drained; to return it to service, run: trimaran member activate \
-             {name}\n"
+            "{name} is still drained; to return it to service, run: {}\n",
+            activate_command(name, id)
         ))?;
     }
     let without = without?;
@@ -87,7 +88,7 @@ async fn report_progress(id: u64, name: &str, context: &ClientContext) -> Result
     while !context.client.send(CURRENT_KEYSPACES).await?.drained.contains(&id) {
         sleep(POLL_INTERVAL).await;
     }
-    let hint = format!("to cancel, run: trimaran member activate {name}");
+    let hint = format!("to cancel, run: {}", activate_command(name, id));
     write(format!("draining {name} before removing it; {hint}\n"))?;
     let left = |cluster_status: &_| {
         Ok(Progress { line: shards_left(name, id, cluster_status), done: false })

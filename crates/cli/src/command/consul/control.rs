@@ -111,7 +111,7 @@ impl ControlArgs {
     /// `CONSUL_HTTP_TOKEN`.
     fn token(&self) -> Result<Option<String>, Failure> {
         match (&self.token, or_variable(&self.token_file, "CONSUL_HTTP_TOKEN_FILE")) {
-            (None, Some(path)) => std::fs::read_to_string(&path)
+            (None, Some(path)) => flags::text_file::read(&path)
                 .map(|text| Some(text.trim().to_owned()))
                 .map_err(|why| Failure::io(&format!("read {path}"), &why)),
             (token, _) => Ok(token.clone()),

@@ -45,13 +45,14 @@ impl Session {
 /// keyspace must already exist, because these requests would otherwise create it.
 pub(in crate::command) async fn find(context: &ClientContext) -> Discovery {
     let mut found = Discovery::default();
-    let Discovery { agents, agentless, sessions, tokenless } = &mut found;
+    let Discovery { agents, agentless, sessions, tokenless, policies } = &mut found;
     let all = async {
         tokio::join!(
             find_agents(context, agents),
             find_agentless(context, agentless),
             find_sessions(context, sessions),
-            find_tokenless(context, tokenless)
+            find_tokenless(context, tokenless),
+            find_policies(context, policies)
         )
     };
     // Ignore failures. They leave a listing marked as incomplete, and the report mentions that.
@@ -106,6 +107,13 @@ async fn find_tokenless(context: &ClientContext, found: &mut Listing) {
     found.is_complete = lists.iter().all(Result::is_ok);
     let names: BTreeSet<String> = lists.into_iter().flatten().flatten().collect();
     found.names = names.into_iter().collect();
+}
+
+async fn find_policies(context: &ClientContext, found: &mut Listing) -> Result<(), Failure> {
+    let mut api = Api::new(context, &TokenArgs { token: None })?;
+    found.names = api.get("/v1/internal/misread-policies?stale").await?;
+    found.is_complete = true;
+    Ok(())
 }
 
 async fn find_sessions(context: &ClientContext, found: &mut Listing) -> Result<(), Failure> {

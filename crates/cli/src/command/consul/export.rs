@@ -2,9 +2,11 @@
 
 use crate::failure::Failure;
 use base64::prelude::{BASE64_STANDARD, Engine};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
+use serde_json::{Map, Value};
 use std::fs::File;
-use std::io::{BufReader, Read};
+use std::io::Read;
 use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
 
@@ -13,16 +15,45 @@ const SNIFF_BYTES: u64 = 1 << 10;
 
 /// A key-value pair in an export.
 #[derive(Deserialize, Debug)]
+#[serde(try_from = "Map<String, Value>")]
 pub(super) struct Pair {
     pub(super) key: String,
-    #[serde(default)]
     pub(super) flags: u64,
-    #[serde(deserialize_with = "base64")]
     pub(super) value: Vec<u8>,
-    #[serde(default)]
-    namespace: String,
-    #[serde(default)]
-    partition: String,
+}
+
+impl TryFrom<Map<String, Value>> for Pair {
+    type Error = String;
+
+    /// As in Go, field names ignore case, and a field that is missing or `null` is empty.
+    fn try_from(written: Map<String, Value>) -> Result<Self, String> {
+        let mut fields = Map::new();
+        for (name, value) in written.into_iter().filter(|(_, value)| !value.is_null()) {
+            if fields.insert(name.to_ascii_lowercase(), value).is_some() {
+                return Err(format!("field {name:?} appears twice"));
+            }
+        }
+        let key: String = take(&mut fields, "key")?;
+        if key.is_empty() {
+            return Err("a key is empty".into());
+        }
+        for name in ["namespace", "partition"] {
+            if !matches!(take::<String>(&mut fields, name)?.as_str(), "" | "default") {
+                return Err(format!("key {key:?} has a {name}, which Trimaran does not support"));
+            }
+        }
+        let value = base64(fields.remove("value").unwrap_or_default());
+        let value = value.map_err(|why| why.to_string())?;
+        Ok(Self { key, flags: take(&mut fields, "flags")?, value })
+    }
+}
+
+fn take<T: DeserializeOwned + Default>(
+    fields: &mut Map<String, Value>,
+    name: &str,
+) -> Result<T, String> {
+    let value = fields.remove(name).map_or_else(|| Ok(T::default()), serde_json::from_value);
+    value.map_err(|why| format!("{name}: {why}"))
 }
 
 /// Returns true if `path` looks like a Consul export: either a file that starts with a JSON array,
@@ -33,50 +64,42 @@ pub(super) fn is_export(path: &Path) -> bool {
     }
     let mut start = Vec::new();
     let read = File::open(path).and_then(|file| file.take(SNIFF_BYTES).read_to_end(&mut start));
-    read.is_ok() && start.trim_ascii_start().starts_with(b"[")
+    // An export in UTF-16 is included, so that it is rejected with the right reason.
+    let is_array = base::text::without_mark(&start).trim_ascii_start().starts_with(b"[");
+    read.is_ok() && (is_array || start.starts_with(b"\xff\xfe[\0"))
 }
 
 /// Reads an export and returns its pairs sorted by key. `-` reads from stdin.
 pub(super) fn read(path: &Path) -> Result<Vec<Pair>, Failure> {
     let name = path.display();
-    let source: Box<dyn Read> = match path.as_os_str() == "-" {
-        true => Box::new(std::io::stdin()),
-        false => {
-            Box::new(File::open(path).map_err(|why| Failure::io(&format!("read {name}"), &why))?)
-        }
+    let mut bytes = Vec::new();
+    let read = match path.as_os_str() == "-" {
+        true => std::io::stdin().read_to_end(&mut bytes),
+        false => File::open(path).and_then(|mut it| it.read_to_end(&mut bytes)),
     };
-    parse(BufReader::new(source)).map_err(|why| {
+    read.map_err(|why| Failure::io(&format!("read {name}"), &why))?;
+    parse(&bytes).map_err(|why| {
         Failure::input(format!(
             "nothing was imported, because {name} is not a valid Consul export: {why}"
         ))
     })
 }
 
-fn parse(source: impl Read) -> Result<Vec<Pair>, String> {
-    let mut pairs: Vec<Pair> = serde_json::from_reader(source).map_err(|why| why.to_string())?;
+fn parse(file: &[u8]) -> Result<Vec<Pair>, String> {
+    let text = base::text::decode(file).map_err(|why| why.to_string())?;
+    let mut pairs: Vec<Pair> = serde_json::from_str(text).map_err(|why| why.to_string())?;
     pairs.sort_by(|one, other| one.key.cmp(&other.key));
-    let mut previous = None;
-    for Pair { key, namespace, partition, .. } in &pairs {
-        if key.is_empty() {
-            return Err("a key is empty".into());
-        }
-        if previous.replace(key) == Some(key) {
-            return Err(format!("key {key:?} appears twice"));
-        }
-        if [namespace, partition].iter().any(|it| !matches!(it.as_str(), "" | "default")) {
-            return Err(format!(
-                "key {key:?} has a namespace or partition, which Trimaran does not support"
-            ));
-        }
+    if let Some([repeated, _]) = pairs.array_windows().find(|[one, next]| one.key == next.key) {
+        return Err(format!("key {:?} appears twice", repeated.key));
     }
     Ok(pairs)
 }
 
-/// Deserializes bytes in Go's JSON encoding: a base64 string, or `null` if empty.
+/// Deserializes bytes in Go's JSON encoding: a base64 string that may be wrapped, or `null` if empty.
 pub(super) fn base64<'de, D: Deserializer<'de>>(source: D) -> Result<Vec<u8>, D::Error> {
     let text = Option::<String>::deserialize(source)?.unwrap_or_default();
     let invalid = |why| serde::de::Error::custom(format!("a value is not base64 ({why})"));
-    BASE64_STANDARD.decode(text).map_err(invalid)
+    BASE64_STANDARD.decode(text.replace(['\r', '\n'], "")).map_err(invalid)
 }
 
 #[cfg(test)]
@@ -84,10 +107,19 @@ mod tests {
     use super::parse;
 
     #[test]
+    fn an_export_is_read_as_by_consul() {
+        let text = "\u{feff}[{\"KEY\":\"a\",\"Flags\":7,\"value\":\"ODA4\\r\\nMA==\\n\"},\r\n\
+                    {\"key\":\"b\",\"flags\":null,\"LockIndex\":1}]";
+        let pairs = parse(text.as_bytes()).unwrap();
+        let pairs = Vec::from_iter(pairs.iter().map(|it| (&*it.key, it.flags, &*it.value)));
+        assert_eq!(pairs, [("a", 7, &b"8080"[..]), ("b", 0, b"")]);
+    }
+
+    #[test]
     fn invalid_export_is_rejected() {
         for (text, part) in [
             (r#"[{"key":"a","value":""}"#, "EOF"),
-            (r#"[{"key":"a"}]"#, "missing field `value`"),
+            (r#"[{"key":"a","flags":1,"Flags":2}]"#, "twice"),
             (r#"[{"key":"a","value":"?"}]"#, "not base64"),
             (r#"[{"key":"a","value":"","flags":18446744073709551616}]"#, "expected u64"),
             (r#"[{"key":"","value":""}]"#, "is empty"),

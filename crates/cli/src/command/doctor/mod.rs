@@ -12,6 +12,7 @@ use crate::output::{note, write};
 use crate::print;
 use crate::server::rehearsal;
 use diagnosis::doctor::{checks, command_line};
+use diagnosis::text::{escape, escape_lines};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -30,7 +31,9 @@ pub(super) async fn run(args: &DoctorArgs, context: &ClientContext) -> Result<()
         }
         None => checks::cluster(&with_wait_notice(cluster::collect_facts(context)).await?),
     };
-    write(print::report(context.format, &report))?;
+    // Errors in the user's own command line may span several lines.
+    let escape_finding = if args.command_line.is_empty() { escape } else { escape_lines };
+    write(print::report(context.format, &report, escape_finding))?;
     if report.has_urgent_finding() { Err(Failure::unhealthy()) } else { Ok(()) }
 }
 

@@ -9,6 +9,7 @@ use crate::command::doctor::page::page;
 use crate::failure::Failure;
 use crate::output::write;
 use client::wire::{CompactionRequest, DefragmentRequest};
+use diagnosis::text::quote;
 use futures_util::stream::{self, StreamExt};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -112,7 +113,8 @@ async fn reject_if_taken(prefix: &str, context: &ClientContext) -> Result<(), Fa
         return Ok(());
     }
     Err(Failure::input(format!(
-        "prefix {prefix:?} has keys. Delete with `trimaran del --prefix {prefix}` first"
+        "prefix {prefix:?} has keys. Delete with `trimaran del --prefix {}` first",
+        quote(prefix)
     )))
 }
 

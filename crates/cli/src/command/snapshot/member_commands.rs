@@ -7,6 +7,7 @@
 use crate::args::RestoreArgs;
 use crate::failure::Failure;
 use crate::output::{note, write};
+use diagnosis::text::{escape, quote};
 use std::fmt::Write;
 use std::path::Path;
 
@@ -34,8 +35,9 @@ pub(super) fn print(args: &RestoreArgs) -> Result<(), Failure> {
     for (name, _) in listed_members(args.initial_cluster.as_deref().unwrap_or_default()) {
         let _ = writeln!(
             text,
-            "# On {name}, with its own --data-dir:\n{line} --name {} --bump-revision {bump}",
-            quoted(name)
+            "# On {}, with its own --data-dir:\n{line} --name {} --bump-revision {bump}",
+            escape(name),
+            quote(name)
         );
     }
     if text.is_empty() {
@@ -60,14 +62,8 @@ fn shared_command_line() -> String {
         if OMITTED.contains(&word.as_str()) {
             given.next();
         } else if !word.split_once('=').is_some_and(|(flag, _)| OMITTED.contains(&flag)) {
-            words.push(quoted(&word));
+            words.push(quote(&word));
         }
     }
     words.join(" ")
-}
-
-fn quoted(word: &str) -> String {
-    let is_plain =
-        !word.is_empty() && word.chars().all(|it| it.is_alphanumeric() || "-_=:/.,".contains(it));
-    if is_plain { word.into() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }

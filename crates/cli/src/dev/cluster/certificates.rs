@@ -59,8 +59,7 @@ fn random_password() -> Result<String, Failure> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes)
         .map_err(|why| Failure::error(format!("cannot generate a password: {why}")))?;
-    let text: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    Ok(text + "\n")
+    Ok(data_encoding::HEXLOWER.encode(&bytes) + "\n")
 }
 
 /// Returns the server flags that point to these files.

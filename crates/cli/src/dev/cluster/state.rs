@@ -8,6 +8,7 @@ use super::node::DevNode;
 use crate::failure::Failure;
 use crate::offline::certs::CertStore;
 use crate::os::process::Process;
+use diagnosis::text::quote;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File, TryLockError};
 use std::io;
@@ -126,7 +127,7 @@ impl ClusterDir {
         if default_dir().is_some_and(|dir| dir == self.dir) {
             format!("trimaran dev {words}")
         } else {
-            format!("trimaran dev --dir {} {words}", self.dir.display())
+            format!("trimaran dev --dir {} {words}", quote(&self.dir.to_string_lossy()))
         }
     }
 

@@ -8,6 +8,7 @@ use crate::failure::Failure;
 use crate::output::{note, write};
 use crate::print::{self, Format};
 use diagnosis::address::{is_loopback, joining};
+use diagnosis::text::quote;
 use encryption::KeySource;
 use flags::env::ProcessEnv;
 use offline::rescue::{self, MemberSpec, RescueFault, Survivor};
@@ -84,10 +85,11 @@ fn folder_for_old_data(directory: &Path) -> std::path::PathBuf {
 /// Returns the commands for starting the new member and adding more members.
 fn next_steps(args: &RecoverQuorumArgs, into: &Path) -> String {
     let url = args.initial_advertise_peer_urls.first().map_or("", String::as_str);
-    let start = format!("trimaran server --name {} --data-dir {}", args.name, into.display());
+    let dir = quote(&into.to_string_lossy());
+    let start = format!("trimaran server --name {} --data-dir {dir}", quote(&args.name));
     let start = match args.keys.source() {
         Ok(Some(KeySource::File(file))) => {
-            format!("{start} --encryption-key-file {}", file.display())
+            format!("{start} --encryption-key-file {}", quote(&file.to_string_lossy()))
         }
         Ok(Some(KeySource::Command(_))) => format!("{start} --encryption-key-command COMMAND"),
         Ok(None) | Err(_) => start,

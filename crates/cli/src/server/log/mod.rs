@@ -9,6 +9,7 @@ mod syslog;
 use crate::failure::Failure;
 use agent_config::Sources;
 use config::LogOutput;
+use diagnosis::text::escape;
 use file::LogFile;
 use flags::Program;
 use flags::agent::{log_format, log_outputs};
@@ -22,8 +23,9 @@ use std::time::Instant;
 use syslog::Syslog;
 use tracing::field::{Field, Visit};
 use tracing::{Dispatch, Event, Level, Metadata, Subscriber};
+use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::{LevelFilter, Targets};
-use tracing_subscriber::fmt::format::{FormatEvent, FormatFields, Writer};
+use tracing_subscriber::fmt::format::{DefaultFields, FormatEvent, FormatFields, Writer};
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 use tracing_subscriber::fmt::{FmtContext, MakeWriter};
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -160,7 +162,9 @@ impl Log {
         let registry = tracing_subscriber::registry().with(targets);
         let lines = tracing_subscriber::fmt::layer().with_writer(writer);
         let dispatch = match is_text {
-            true => registry.with(lines.with_ansi(is_terminal).compact()).into(),
+            true => {
+                registry.with(lines.with_ansi(is_terminal).fmt_fields(TextFields).compact()).into()
+            }
             false => registry.with(lines.event_format(JsonLines)).into(),
         };
         Ok(Self { outputs, dispatch, filter })
@@ -266,6 +270,17 @@ fn filter(level: &str) -> Option<LevelFilter> {
     }
 }
 
+/// Formats the message and fields of a text line, with control characters escaped.
+struct TextFields;
+
+impl<'a> FormatFields<'a> for TextFields {
+    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'a>, fields: R) -> fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        writer.write_str(&escape(&text))
+    }
+}
+
 /// Formats each event as a single-line JSON object with `level`, `ts`, `caller` and `msg`, followed
 /// by the event's fields.
 struct JsonLines;
@@ -290,10 +305,10 @@ where
         event.record(&mut fields);
         let EventFields { message, rest } = fields;
         let caller = Value::from(about.target());
-        let message = Value::from(message);
+        let message = escape(&Value::from(message).to_string());
         write!(writer, r#"{{"level":"{level}","ts":"{time}","caller":{caller},"msg":{message}"#)?;
         for (name, value) in rest {
-            write!(writer, ",{}:{value}", Value::from(name))?;
+            write!(writer, ",{}:{}", Value::from(name), escape(&value.to_string()))?;
         }
         writeln!(writer, "}}")
     }
@@ -352,6 +367,23 @@ mod tests {
         drop(log);
         assert!(std::fs::read_to_string(&path).unwrap().contains("a broken invariant"));
         std::fs::remove_file(&path).unwrap();
+    }
+
+    #[test]
+    fn a_name_cannot_forge_a_log_line() {
+        for format in ["console", "json"] {
+            let file = format!("trimaran-escape-{format}-{}", std::process::id());
+            let path = std::env::temp_dir().join(file);
+            let output = LogOutput::File { path: path.clone(), rotation: None };
+            let log = Log::open("error", &[output], Some(format)).unwrap();
+            let _scope = tracing::dispatcher::set_default(&log.dispatch);
+            let name = "a\u{1b}\n\u{202e}";
+            tracing::error!(member = %name, "rejected");
+            drop(log);
+            let line = std::fs::read_to_string(&path).unwrap();
+            assert!(line.contains(r"a\u001b\n\u202e"), "{line:?}");
+            std::fs::remove_file(&path).unwrap();
+        }
     }
 
     #[test]

@@ -13,7 +13,7 @@ use crate::config::{Port, Token};
 use crate::definition::{Definition, definitions};
 use crate::error::{Origin, Problem};
 use crate::limits::JOIN_ADDRESSES_MAX;
-use crate::syntax::{Node, Value};
+use syntax::{Node, Value};
 
 /// The maximum DNS TTL, in seconds. Resolvers treat larger values as zero (RFC 2181, section 8).
 const DNS_SECONDS_MAX: u32 = i32::MAX.unsigned_abs();

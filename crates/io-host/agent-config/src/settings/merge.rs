@@ -16,7 +16,7 @@ use crate::error::{Error, Origin, Problem, unknown};
 use crate::files::Document;
 use crate::flags::Flag;
 use crate::limits::PROBLEMS_MAX;
-use crate::syntax::{Node, Value};
+use syntax::{Node, Value};
 
 struct Assignment {
     /// The current name of the setting. `input` has the name that was actually used, which may be a

@@ -1,5 +1,5 @@
 //! Checks the Consul catalog for failed hosts, and for nodes and sessions that would not be cleaned
-//! up if their host failed.
+//! up if their host failed. Also checks the stored ACL policies.
 
 use super::facts::{Agents, ClusterFacts, Listing};
 use super::finding::{Found, Severity};
@@ -56,6 +56,14 @@ const TOKENLESS: Wording = Wording {
          and set acl.tokens.agent on the host to the new token",
 };
 
+const POLICIES: Wording = Wording {
+    severity: Severity::Critical,
+    one: "ACL policy does not grant what its text says",
+    several: "ACL policies do not grant what their text says",
+    impact: "an earlier release skipped the rules that it could not read, which may include denials",
+    hint: "correct the rules, and store them with: consul acl policy update -name NAME -rules @FILE",
+};
+
 /// Reports agents that have stopped sending heartbeats.
 pub(super) fn agents(cluster: &ClusterFacts) -> Found {
     let Agents { alive, spared, failed } = &cluster.discovery.agents;
@@ -98,6 +106,14 @@ pub(super) fn tokenless(cluster: &ClusterFacts) -> Found {
         return Some(Vec::new());
     }
     found(cluster, &cluster.discovery.tokenless, &TOKENLESS)
+}
+
+/// Reports policies that were stored although they could not be read in full.
+pub(super) fn policies(cluster: &ClusterFacts) -> Found {
+    if cluster.health.cluster_status.as_ref()?.with_acls().all(|(name, _)| name != "consul") {
+        return Some(Vec::new());
+    }
+    found(cluster, &cluster.discovery.policies, &POLICIES)
 }
 
 fn found(cluster: &ClusterFacts, listing: &Listing, wording: &Wording) -> Found {

@@ -41,6 +41,8 @@ pub struct Discovery {
     pub sessions: Listing,
     /// The agents that send heartbeats without a token while the default policy is `allow`.
     pub tokenless: Listing,
+    /// The stored policies whose text is invalid, or means something other than what they grant.
+    pub policies: Listing,
 }
 
 /// The heartbeat status of the agents, as seen by the servers.

@@ -4,8 +4,6 @@ use crate::duration;
 use crate::sources::settings::Settings;
 use crate::sources::urls;
 use config::{AclDefaultPolicy, ConsulSettings, Listen, ServerConfig};
-use std::fs::File;
-use std::io::Read;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -91,13 +89,12 @@ pub(crate) fn dns_address(url: &str) -> Result<SocketAddr, String> {
 }
 
 pub(crate) fn read_token(flag: &str, path: &str) -> Result<String, String> {
-    let mut text = String::new();
-    File::open(path)
-        .and_then(|file| file.take(TOKEN_BYTES_MAX).read_to_string(&mut text))
-        .map_err(|why| format!("--{flag} {path}: {why}"))?;
+    let text = crate::text_file::read(path).map_err(|why| format!("--{flag} {path}: {why}"))?;
     let token = text.trim();
-    let is_cut = text.len() as u64 == TOKEN_BYTES_MAX;
-    if is_cut || token.is_empty() || token.contains(char::is_whitespace) {
+    if token.len() as u64 >= TOKEN_BYTES_MAX
+        || token.is_empty()
+        || token.contains(char::is_whitespace)
+    {
         return Err(format!("--{flag} {path}: the file must contain a single token on one line"));
     }
     Ok(token.to_owned())

@@ -143,7 +143,7 @@ fn resolve_users(shared: &mut ZooKeeperSettings, settings: &Settings<'_>) -> Res
     let names = names.split(separator).map(str::trim).filter(|it| !it.is_empty());
     shared.super_users = names.map(str::to_owned).collect();
     if let Some(path) = settings.of("zookeeper-sasl-users") {
-        let text = std::fs::read_to_string(&path).map_err(|why| why.to_string());
+        let text = crate::text_file::read(&path).map_err(|why| why.to_string());
         shared.sasl_users = text
             .and_then(|text| jaas::parse(&text, &settings.zoo_cfg.jaas))
             .map_err(|why| format!("--zookeeper-sasl-users {path}: {why}"))?;

@@ -6,15 +6,11 @@ use super::etcd::Flag;
 use super::table;
 use clap::CommandFactory;
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::Read;
 use treatment::Notices;
 use yaml_rust2::parser::Parser;
 use yaml_rust2::yaml::Hash;
 use yaml_rust2::{Event, ScanError, Yaml, YamlLoader};
 
-/// The size limit for the configuration file.
-const FILE_BYTES_MAX: u64 = 1 << 20;
 /// The maximum nesting depth of mappings and lists. A valid file needs only three levels.
 const DEPTH_MAX: usize = 8;
 /// The maximum number of YAML aliases. Nested aliases expand exponentially, and this limit ensures
@@ -37,16 +33,8 @@ pub(crate) struct ConfigFile {
 
 /// Reads and parses a configuration file. The error lists every invalid key.
 pub(crate) fn read(path: &str) -> Result<ConfigFile, String> {
-    let mut text = String::new();
-    let outcome = match File::open(path)
-        .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_string(&mut text))
-    {
-        Ok(bytes) if bytes as u64 > FILE_BYTES_MAX => {
-            Err(format!("the file is larger than {FILE_BYTES_MAX} bytes"))
-        }
-        Ok(_) => parse(&text),
-        Err(why) => Err(why.to_string()),
-    };
+    let outcome =
+        crate::text_file::read(path).map_err(|why| why.to_string()).and_then(|it| parse(&it));
     outcome.map_err(|why| format!("--config-file {path}: {why}"))
 }
 
@@ -142,7 +130,6 @@ fn restricts_access_in_etcd(flag: &str, value: &Yaml) -> bool {
 /// Parses a single YAML 1.2 document. In that version, the values in `proxy: off` and `name: n` are
 /// strings.
 fn load(text: &str) -> Result<Yaml, ScanError> {
-    let text = text.trim_start_matches('\u{feff}');
     // The loader recurses at every level and copies the value of every alias, so check both limits
     // before loading.
     let mut parser = Parser::new_from_str(text);

@@ -276,20 +276,24 @@ impl HostAgent {
         let own_secret = secret.clone();
         let permit = async {
             let permit = self.permit(own_secret.clone(), writes).await?;
-            if let Some(read) = user_check.flatten().filter(|_| permit.token().is_none()) {
+            let is_user = permit.token().is_none() && !self.permits.lock().is_open();
+            if let Some(read) = user_check.flatten().filter(|_| is_user) {
                 self.check_user(own_secret, read).await?;
             }
             Ok::<_, Reply>(permit)
         };
         Ok(match local {
             Local::Describe(render) => {
-                let node = self.runtime.inspect(|it| it.node().clone());
                 // Clients call this at startup, so do not make them wait for the servers.
-                let permit = match node.meta.is_empty() {
+                let permit = match self.runtime.inspect(|it| it.node().meta.is_empty()) {
                     true => None,
                     false => timeout(REFRESH_TIMEOUT * 2, permit).await.ok().and_then(Result::ok),
                 };
-                render(&Description::new(node, None, permit.as_ref()))
+                render(&self.runtime.inspect(|it| Description::new(it, None, permit.as_ref())))
+            }
+            Local::Metrics(render) => {
+                let permit = permit.await?;
+                render(&self.runtime.inspect(|it| Description::for_metrics(it, None, &permit))?)
             }
             Local::View(view) => {
                 self.runtime.view(view, || self.permit(secret.clone(), false)).await?

@@ -3,6 +3,7 @@
 //! The submodules format subjects and verify certificates. They do not depend on any other module
 //! in this crate.
 
+pub(crate) mod blocks;
 pub(crate) mod chains;
 pub(crate) mod flaws;
 pub(crate) mod revocations;
@@ -11,7 +12,6 @@ mod v1;
 pub(crate) mod verifier;
 
 use rustls::crypto::WebPkiSupportedAlgorithms;
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::ParsedCertificate;
 use std::net::IpAddr;
@@ -68,11 +68,10 @@ impl Certificate {
         })
     }
 
-    /// Parses all certificates in a PEM file.
+    /// Parses all certificates in a PEM file. Returns none if the file is damaged.
     #[must_use]
     pub fn read_pem(text: &[u8]) -> Vec<Self> {
-        let all = CertificateDer::pem_slice_iter(text).filter_map(Result::ok);
-        all.filter_map(|der| Self::read(&der)).collect()
+        blocks::certificates(text).iter().flatten().filter_map(|der| Self::read(der)).collect()
     }
 
     /// Returns the number of whole days until the certificate expires. The result is negative if it

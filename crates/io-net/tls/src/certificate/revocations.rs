@@ -4,8 +4,8 @@
 //! merges the entries of all CRLs instead. CRL signatures and dates are not checked, because the
 //! operator supplies the file and an entry can only deny access.
 
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
+use super::blocks;
+use rustls::pki_types::CertificateDer;
 use std::collections::{BTreeMap, BTreeSet};
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
 
@@ -33,23 +33,16 @@ pub(crate) struct RevocationLists(BTreeMap<String, BTreeSet<Vec<u8>>>);
 
 impl RevocationLists {
     /// Parses all CRLs in a file. Fails if any of them is malformed.
-    pub(crate) fn read(text: &[u8]) -> Result<Self, &'static str> {
+    pub(crate) fn read(text: &[u8]) -> Result<Self, String> {
         let mut all = Self::default();
         if text.first() == Some(&SEQUENCE) {
             all.add(text)?;
         } else {
-            let mut count = 0;
-            for list in CertificateRevocationListDer::pem_slice_iter(text) {
-                all.add(&list.map_err(|_| UNREADABLE)?)?;
-                count += 1;
-            }
-            // The PEM parser silently skips a CRL whose first line is damaged, so count the
-            // markers.
-            if String::from_utf8_lossy(text).matches("X509 CRL-").count() != 2 * count {
-                return Err(UNREADABLE);
+            for block in blocks::read(text)?.iter().filter(|it| it.label == "X509 CRL") {
+                all.add(&block.der)?;
             }
         }
-        if all.0.is_empty() { Err(UNREADABLE) } else { Ok(all) }
+        if all.0.is_empty() { Err(UNREADABLE.into()) } else { Ok(all) }
     }
 
     fn add(&mut self, mut der: &[u8]) -> Result<(), &'static str> {

@@ -40,7 +40,7 @@ pub(super) fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String>
         return Some(format!("{keyword}={}", escape(&text)));
     }
     let der = attribute.attr_value().to_der_vec().ok()?;
-    let digits: String = der.iter().map(|byte| format!("{byte:02x}")).collect();
+    let digits = data_encoding::HEXLOWER.encode(&der);
     Some(format!("{}=#{digits}", keyword.unwrap_or(&id)))
 }
 

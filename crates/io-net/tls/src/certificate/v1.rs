@@ -23,7 +23,6 @@ pub(super) fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String>
 }
 
 fn is_der(digits: &str) -> bool {
-    let byte = |at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
-    let bytes: Option<Vec<u8>> = (0..digits.len()).step_by(2).map(byte).collect();
+    let bytes = data_encoding::HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).ok();
     bytes.is_some_and(|it| matches!(Any::from_der(&it), Ok(([], _))))
 }

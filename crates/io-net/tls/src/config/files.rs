@@ -1,11 +1,11 @@
 //! Reads certificates, keys and certificate revocation lists (CRLs) from files.
 
+use crate::certificate::blocks;
 use crate::certificate::revocations::RevocationLists;
 use crate::config::password::{Password, Passwords};
 #[cfg(feature = "pkcs12")]
 use crate::config::store::Store;
 use crate::error::Error;
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -123,11 +123,12 @@ impl Files {
                  pkey -inform DER`, or a PKCS #12 store with `openssl pkcs12 -nocerts -nodes`"
             }
         };
-        let labelled =
-            PrivateKeyDer::from_pem_slice(key).map_err(|_| Error::content(&files.key, why))?;
+        let blocks = blocks::read(key).map_err(|why| Error::content(&files.key, why))?;
         // As in Go, detect PKCS #1, SEC 1 or PKCS #8 from the contents, because scripts often write
         // the wrong PEM label.
-        let key = PrivateKeyDer::try_from(labelled.secret_der().to_vec()).unwrap_or(labelled);
+        let block = blocks.into_iter().find(|it| it.label.ends_with("PRIVATE KEY"));
+        let key = block.and_then(|it| PrivateKeyDer::try_from(it.der).ok());
+        let key = key.ok_or_else(|| Error::content(&files.key, why))?;
         Ok(Some(OwnKey { files, chain, key }))
     }
 
@@ -165,8 +166,8 @@ impl Files {
 
 /// Parses all certificates in a PEM file.
 fn certificates(path: &Path, text: &[u8]) -> Result<Vec<CertificateDer<'static>>, Error> {
-    match CertificateDer::pem_slice_iter(text).collect::<Result<Vec<_>, _>>() {
-        Ok(all) if !all.is_empty() => Ok(all),
+    match blocks::certificates(text).map_err(|why| Error::content(path, why))? {
+        all if !all.is_empty() => Ok(all),
         _ => Err(Error::content(
             path,
             "the file does not contain a PEM certificate; convert it with `openssl x509 -in \
@@ -176,7 +177,5 @@ fn certificates(path: &Path, text: &[u8]) -> Result<Vec<CertificateDer<'static>>
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, Error> {
-    let bytes = fs::read(path).map_err(|why| Error::Read { path: path.into(), why })?;
-    // Strip the byte order mark that Windows tools write. It would hide the first PEM block.
-    Ok(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).to_vec())
+    fs::read(path).map_err(|why| Error::Read { path: path.into(), why })
 }

@@ -27,10 +27,12 @@ impl Password {
     pub(crate) fn read(&self) -> Result<String, Error> {
         match self {
             Self::Text(text) => Ok(text.clone()),
-            Self::File(path) => match fs::read_to_string(path) {
-                Ok(text) => Ok(text.strip_suffix('\n').unwrap_or(&text).to_owned()),
-                Err(why) => Err(Error::Read { path: path.clone(), why }),
-            },
+            Self::File(path) => {
+                let bytes =
+                    fs::read(path).map_err(|why| Error::Read { path: path.clone(), why })?;
+                let text = base::text::decode(&bytes).map_err(|why| Error::content(path, why))?;
+                Ok(text.trim_end_matches(['\r', '\n']).to_owned())
+            }
         }
     }
 }

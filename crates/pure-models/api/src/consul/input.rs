@@ -158,7 +158,8 @@ impl Request<'_> {
         if ["ns", "partition", "peer", "sameness-group"].into_iter().any(is_set) {
             return Err(not_supported("namespaces, partitions and peers"));
         }
-        self.require_datacenter(self.params.get("dc").unwrap_or_default())
+        let named = self.params.get("dc").or(self.params.get("datacenter"));
+        self.require_datacenter(named.unwrap_or_default())
     }
 
     pub(super) fn require_datacenter(&self, name: &str) -> Checked<()> {
@@ -432,7 +433,10 @@ impl<'a> Fields<'a> {
             Some(text) => {
                 parse_duration(text).ok_or_else(|| wrong_type(name, "a duration such as \"10s\""))
             }
-            None => self.number(name).map(Duration::from_nanos),
+            None => match self.get(name).as_f64().filter(|it| *it >= 0.0) {
+                Some(nanoseconds) => Ok(Duration::from_nanos(nanoseconds as u64)),
+                None => self.number(name).map(Duration::from_nanos),
+            },
         }
     }
 

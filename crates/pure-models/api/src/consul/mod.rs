@@ -16,6 +16,7 @@ mod format;
 mod input;
 mod kv;
 mod reply;
+mod unsupported;
 
 pub use self::agent::permits::{PermitCheck, Permits};
 pub use self::agent::registration::{FileRegistration, Source};
@@ -89,6 +90,7 @@ const ENDPOINTS: &[(&str, &str, Endpoint)] = &[
     ("PUT", "agent/force-leave/", cluster::force_leave),
     ("PUT", "internal/agent/1", link::serve),
     ("GET", "internal/tokenless-agents", cluster::tokenless_agents),
+    ("GET", "internal/misread-policies", acl::misread_policies),
     ("GET", "status/leader", cluster::leader),
     ("GET", "status/peers", cluster::peers),
     ("GET", "operator/raft/configuration", cluster::configuration),
@@ -134,37 +136,13 @@ const LOCAL_ENDPOINTS: &[(&str, &str, Endpoint<Local>)] = &[
     ("PUT", "agent/check/update/", agent::update),
     ("GET", "agent/health/service/id/", agent::health_by_id),
     ("GET", "agent/health/service/name/", agent::health_by_name),
-    ("GET", "agent/self", cluster::own),
+    ("GET", "agent/self", cluster::own::describe),
+    ("GET", "agent/version", cluster::own::version),
+    ("GET", "agent/metrics", cluster::own::metrics),
     ("PUT", "agent/reload", |_| Ok(Local::Control(Control::Reload))),
     ("PUT", "agent/leave", |_| Ok(Local::Control(Control::Leave))),
     ("PUT", "agent/join/", agent::join),
     ("PUT", "agent/token/", agent::set_token),
-];
-
-/// The path prefixes of unsupported endpoints, each with a description of the feature for the error
-/// message.
-const UNSUPPORTED_PATHS: &[(&[&str], &str)] = &[
-    (
-        &[
-            "connect",
-            "config",
-            "discovery-chain",
-            "agent/connect",
-            "catalog/connect",
-            "catalog/gateway-services",
-        ],
-        "the service mesh",
-    ),
-    (&["health/connect", "health/ingress"], "the service mesh"),
-    (&["peering", "exported-services", "coordinate"], "federation"),
-    (&["agent/metrics"], "the Consul metrics endpoint; scrape `/metrics` instead"),
-    (&["query"], "prepared queries"),
-    (&["snapshot"], "Consul snapshots; use `trimaran snapshot save` instead"),
-    (&["acl/"], "auth methods, binding rules, templated policies and legacy tokens"),
-    (
-        &["agent/", "operator/", "internal/"],
-        "this endpoint; use `trimaran status` and `trimaran member` instead",
-    ),
 ];
 
 /// Returns true if requests for this path are handled by [`route_local`]. Agents forward all other
@@ -251,19 +229,18 @@ fn dispatch<T>(
     };
     let Some((_, name, endpoint)) = matching().find(|(wanted, ..)| *wanted == method) else {
         let allowed: Vec<&str> = matching().map(|(method, ..)| method).collect();
-        return Err(
-            match UNSUPPORTED_PATHS
-                .iter()
-                .find(|(paths, _)| paths.iter().any(|it| path.starts_with(it)))
-            {
-                _ if !allowed.is_empty() => {
-                    Reply::error(405, format!("method {method} not allowed"))
-                        .with_header("allow", allowed.join(","))
-                }
-                Some((_, what)) => not_supported(what),
-                None => Reply::error(404, "Invalid URL path: not a recognized HTTP API endpoint"),
-            },
-        );
+        // A client would take a 404 for an empty store.
+        if method == "GET" && path == "kv" {
+            let location = format!("{PREFIX}kv/?{query}");
+            return Err(Reply::error(301, "Moved Permanently").with_header("location", location));
+        }
+        return Err(match unsupported::feature(&path) {
+            _ if !allowed.is_empty() => Reply::error(405, format!("method {method} not allowed"))
+                .with_header("allow", allowed.join(",")),
+            Some(what) => not_supported(what),
+            None if path.starts_with('/') => reply::bad("Invalid URL path: it starts with /v1//"),
+            None => Reply::error(404, "Invalid URL path: not a recognized HTTP API endpoint"),
+        });
     };
     if body.len() > bytes_max {
         return Err(Reply::too_large(body.len(), bytes_max));

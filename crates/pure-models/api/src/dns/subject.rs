@@ -39,6 +39,13 @@ impl Subject {
         let Some(labels) = labels.strip_suffix(domain.as_slice()) else {
             return reversed(&labels).map_or(Self::Foreign, Self::Reverse);
         };
+        // `dc1.dc` is the explicit form of `dc1`.
+        let labels = match labels {
+            [_, .., datacenter, "dc"] if datacenter.eq_ignore_ascii_case(&settings.datacenter) => {
+                labels.strip_suffix(&["dc"]).unwrap_or(labels)
+            }
+            _ => labels,
+        };
         match labels {
             [] => Self::Apex,
             // Zero bytes are used as separators in catalog keys, so no name can contain one.

@@ -19,6 +19,7 @@ use client::wire::{
     Member, MemberAddRequest, MemberListRequest, MemberListResponse, MemberPromoteRequest,
     MemberUpdateRequest,
 };
+use diagnosis::text::{escape, quote};
 
 pub(crate) async fn run(command: &MemberCommand, context: &ClientContext) -> Result<(), Failure> {
     match command {
@@ -174,9 +175,17 @@ pub(crate) fn find(word: &str, known: &[Member]) -> Result<u64, Failure> {
     // Pass an unknown ID through, and let the server reject it.
     named.first().map(|member| member.id).or(id).ok_or_else(|| {
         let names = known.iter().map(|it| it.name.as_str()).filter(|name| !name.is_empty());
-        let names = names.collect::<Vec<_>>().join(", ");
+        let names = escape(&names.collect::<Vec<_>>().join(", "));
         Failure::arguments(format!("member {word:?} does not exist; the members are {names}"))
     })
+}
+
+/// Returns the command that returns a member to service. It uses the ID if the name cannot be
+/// printed as it is, or would be parsed as a flag.
+pub(crate) fn activate_command(name: &str, id: u64) -> String {
+    let is_usable = escape(name) == name && !name.starts_with('-');
+    let argument = if is_usable { quote(name) } else { format!("{id:x}") };
+    format!("trimaran member activate {argument}")
 }
 
 #[cfg(test)]

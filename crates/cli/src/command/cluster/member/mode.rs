@@ -3,7 +3,7 @@
 //! The metadata stores the mode as two flags, offline and drained. These commands ensure that at
 //! most one of them is set.
 
-use super::find;
+use super::{activate_command, find};
 use crate::command::cluster::removal::BlockerNote;
 use crate::command::cluster::settle::{POLL_INTERVAL, Progress, settle, shards_left};
 use crate::command::cluster::shards::{cluster_status, require_space};
@@ -34,8 +34,8 @@ pub(super) async fn begin_maintenance(
     if context.client.send(CURRENT_KEYSPACES).await?.drained.contains(&id) {
         return Err(Failure::error(format!(
             "nothing was changed: {name} is already drained or draining\n  \
-             try: add --drain to wait for the drain to finish, or first run: trimaran member \
-             activate {name}"
+             try: add --drain to wait for the drain to finish, or first run: {}",
+            activate_command(name, id)
         )));
     }
     let check = async || match force {
@@ -55,7 +55,8 @@ pub(super) async fn begin_maintenance(
     }
     write(format!(
         "{name} is in maintenance mode and will keep its vote and shards while it is down\n  \
-         when you are done, run: trimaran member activate {name}\n"
+         when you are done, run: {}\n",
+        activate_command(name, id)
     ))
 }
 
@@ -138,7 +139,7 @@ pub(super) async fn drain(name: &str, force: bool, context: &ClientContext) -> R
     if !force {
         require_safe_stop(id, &format!("{name} is drained, but stopping it"), context).await?;
     }
-    write(format!("{name} is drained\n  when you are done, run: trimaran member activate {name}\n"))
+    write(format!("{name} is drained\n  when you are done, run: {}\n", activate_command(name, id)))
 }
 
 /// Starts draining a member and waits indefinitely until it has no shards.

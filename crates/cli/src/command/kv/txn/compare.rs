@@ -47,7 +47,7 @@ impl CompareParts {
         let Some((key, rest)) = quoted::leading(text) else { return got };
         got.key = key;
         let Some(rest) = rest.strip_prefix(')').and_then(blanks) else { return got };
-        let (sign, rest) = rest.split_once(' ').unwrap_or((rest, ""));
+        let (sign, rest) = rest.split_once(char::is_whitespace).unwrap_or((rest, ""));
         got.sign = sign.to_owned();
         got.value = quoted::leading(rest.trim_start()).map(|(value, _)| value);
         got
@@ -63,7 +63,7 @@ impl CompareParts {
 
 /// Strips leading spaces. Returns `None` if there are none.
 fn blanks(text: &str) -> Option<&str> {
-    text.strip_prefix(' ').map(str::trim_start)
+    text.strip_prefix(char::is_whitespace).map(str::trim_start)
 }
 
 fn result(sign: &str) -> Option<CompareResult> {

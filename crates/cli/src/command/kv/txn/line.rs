@@ -57,22 +57,24 @@ pub(super) fn parse(line: &str) -> Result<RequestOp, Failure> {
     Ok(RequestOp { request: Some(request) })
 }
 
-/// Splits a line at whitespace. Double quotes use Go's escapes; single quotes are literal.
+/// Splits a line at ASCII whitespace, like etcdctl. Other spaces are part of a key.
+///
+/// Double quotes use Go's escapes; single quotes are literal.
 pub(crate) fn split(line: &str) -> Option<Vec<OsString>> {
     let mut words = Vec::new();
-    let mut rest = line.trim_start();
+    let mut rest = line.trim_ascii_start();
     while !rest.is_empty() {
         let (word, tail) = if rest.starts_with('"') {
             quoted::leading(rest)?
         } else if let Some(inside) = rest.strip_prefix('\'') {
             inside.split_once('\'').map(|(word, tail)| (word.as_bytes().to_vec(), tail))?
         } else {
-            let end = rest.find(char::is_whitespace).unwrap_or(rest.len());
+            let end = rest.find(|it: char| it.is_ascii_whitespace()).unwrap_or(rest.len());
             let (word, tail) = rest.split_at(end);
             (word.as_bytes().to_vec(), tail)
         };
         words.push(OsString::from_vec(word));
-        rest = tail.trim_start();
+        rest = tail.trim_ascii_start();
     }
     Some(words)
 }
@@ -88,6 +90,32 @@ mod tests {
         assert_eq!(words, Some(expected.to_vec()));
         assert_eq!(split("put \"a"), None);
         assert_eq!(split("put 'a"), None);
+    }
+
+    #[test]
+    fn a_space_of_another_script_does_not_turn_a_key_into_a_range() {
+        for key in ["users/山田\u{3000}太郎", "a\u{a0}z", "\u{3000}a", "a\u{b}z"] {
+            let Some(Request::RequestDeleteRange(del)) =
+                parse(&format!("del {key}")).unwrap().request
+            else {
+                panic!("no del");
+            };
+            assert_eq!((del.key.as_ref(), del.range_end.len()), (key.as_bytes(), 0));
+        }
+    }
+
+    #[test]
+    fn generated_words_survive_any_spacing_and_quoting() {
+        for seed in 0..1000 {
+            let mut prng = base::prng::Prng::new(seed);
+            let mut pick = |all: &[&'static str]| all[prng.below(all.len() as u64) as usize];
+            let letters = ["a", "é", "\u{3000}", "\u{a0}", "\u{2003}", "\u{85}", "#", "$"];
+            let words = [(); 3].map(|()| [(); 3].map(|()| pick(&letters)).concat());
+            let written = words.each_ref().map(|word| {
+                format!("{1}{0}{word}{0}", pick(&["", "\"", "'"]), pick(&[" ", "\t", " \u{c}"]))
+            });
+            assert_eq!(split(&written.concat()), Some(words.map(OsString::from).into()));
+        }
     }
 
     #[test]

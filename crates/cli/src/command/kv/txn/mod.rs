@@ -69,8 +69,11 @@ fn read(
 fn lines(from: &mut impl BufRead) -> Result<Vec<String>, Failure> {
     let mut lines = Vec::new();
     loop {
-        let mut line = String::new();
-        from.read_line(&mut line).map_err(|error| Failure::io("read stdin", &error))?;
+        let mut bytes = Vec::new();
+        from.read_until(b'\n', &mut bytes).map_err(|error| Failure::io("read stdin", &error))?;
+        let line = base::text::decode(&bytes).map_err(|_| {
+            Failure::input(r#"a line is not valid UTF-8; write other bytes like "\xff""#)
+        })?;
         match line.strip_suffix('\n').map(str::trim) {
             None => return Err(Failure::input("EOF")),
             Some("") => return Ok(lines),

@@ -6,6 +6,7 @@ use crate::doctor::finding::{Finding, Found, Severity};
 use crate::encryption::{Stage, left};
 use crate::health::exposure::{AwaitedBootstrap, OpeningKind, Power};
 use crate::health::revocations;
+use crate::text::quote;
 use proto::trimaranpb::EncryptionState;
 
 /// Certificates that expire in fewer than this many days are reported.
@@ -191,8 +192,9 @@ pub(super) fn certificates(cluster: &ClusterFacts) -> Found {
         let impact = "clients and peers reject expired certificates; the \
              trimaran_certificate_expiry_seconds metric shows which certificate is affected";
         let hint = format!(
-            "run `trimaran certs node {name} HOST --yes` and copy the new certificate to the \
-             member; no restart is needed"
+            "run `trimaran certs node {} HOST --yes` and copy the new certificate to the \
+             member; no restart is needed",
+            quote(&name)
         );
         urgency(days).finding(problem, impact, hint)
     });

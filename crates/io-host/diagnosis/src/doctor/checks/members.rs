@@ -5,6 +5,7 @@ use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Finding, Found, Severity};
 use crate::health::{HealthState, INCOMPLETE_HINT, NodeHealth, SPLIT_HINT};
 use crate::size::counted;
+use crate::text::quote;
 use proto::cause::condition::{MemberCondition, StatusError};
 use std::collections::BTreeMap;
 
@@ -32,7 +33,7 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
         let id = node.member.id;
         if node.member.name.is_empty() {
             let problem = format!("{name} has never started");
-            let endpoint = cluster.endpoint();
+            let endpoint = quote(&cluster.endpoint());
             let hint =
                 format!("start it with --join {endpoint}, or run: trimaran member remove {id:x}");
             return Severity::Critical.finding(problem, &impact, hint);

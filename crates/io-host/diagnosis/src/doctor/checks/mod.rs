@@ -67,6 +67,7 @@ const CLUSTER: &[Check<ClusterFacts>] = &[
     ("agentless", discovery::agentless),
     ("sessions", discovery::sessions),
     ("agent-tokens", discovery::tokenless),
+    ("policies", discovery::policies),
 ];
 
 const MACHINE: &[Check<MachineFacts>] = &[

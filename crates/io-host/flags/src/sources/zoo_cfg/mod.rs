@@ -3,6 +3,7 @@
 //! The translation consumes the keys that it supports. `table` then decides how each remaining key
 //! is handled.
 
+mod directories;
 pub(crate) mod jvm;
 mod login;
 mod properties;
@@ -79,7 +80,7 @@ pub(crate) fn read(path: &Path, given: &GivenFlags, launch: &Launch<'_>) -> Resu
     let notices = launch.add_properties(path, &mut keys);
     let of_log = keys.clone();
     keys.retain(|key, _| !table::matches(table::LOG_KEYS, key));
-    let myid = |dir: &Path| std::fs::read_to_string(dir.join("myid")).ok();
+    let myid = |dir: &Path| crate::text_file::read(dir.join("myid")).ok();
     let mut cfg = translate(keys, given, myid)
         .map_err(|why| format!("--zookeeper-config {}: {why}", path.display()))?;
     cfg.path = Some(path.into());
@@ -247,8 +248,9 @@ impl ZooCfg {
 
     /// Applies the directory settings, and returns `dataDir`.
     fn add_directories(&mut self, keys: &mut Keys) -> Result<PathBuf, String> {
-        let dir = PathBuf::from(keys.remove("dataDir").ok_or("dataDir is missing")?);
-        let log_dir = keys.remove("dataLogDir").map_or_else(|| dir.clone(), PathBuf::from);
+        let dir = keys.remove("dataDir").ok_or("dataDir is missing")?;
+        let log_dir = keys.remove("dataLogDir").unwrap_or_else(|| dir.clone());
+        let [dir, log_dir] = directories::choose([dir, log_dir], &mut self.notices)?;
         if !log_dir.starts_with(&dir) {
             self.notices.add("dataLogDir", table::treatment("dataLogDir", ""));
         }

@@ -1,9 +1,10 @@
 //! Reads the ZooKeeper configuration file, which uses the Java properties format.
 
 use super::table;
+use encoding_rs::UTF_8;
+use encoding_rs::mem::decode_latin1;
+use java_properties::{Line, LineContent, PropertiesIter};
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::Read;
 use std::path::Path;
 
 /// The settings that have not been translated yet. System properties are stored without their
@@ -12,9 +13,6 @@ pub(super) type Keys = BTreeMap<String, String>;
 
 /// The system property that specifies the JAAS file.
 pub(super) const JAAS: &str = "java.security.auth.login.config";
-
-/// The size limit for a configuration file.
-const FILE_BYTES_MAX: usize = 1 << 20;
 
 /// The keys that must not be empty. ZooKeeper listens on loopback if one of the addresses is empty,
 /// and fails to start if any of the other keys is empty.
@@ -39,76 +37,49 @@ const NEVER_PREFIXED: &str = "skipACL superUser* SASLAuthenticationProvider.supe
 
 /// Reads the keys from a `zoo.cfg`. Keys in its `dynamicConfigFile` take precedence.
 pub(super) fn read(path: &Path) -> Result<Keys, String> {
-    let mut keys = parse(&read_text(path)?);
+    let mut keys = read_file(path)?;
     if let Some(dynamic) = keys.get("dynamicConfigFile").filter(|it| !it.is_empty()) {
-        let text =
-            read_text(dynamic.as_ref()).map_err(|why| format!("dynamicConfigFile: {why}"))?;
+        let own = read_file(dynamic.as_ref()).map_err(|why| format!("dynamicConfigFile: {why}"))?;
         keys.retain(|key, _| !key.starts_with("server."));
-        keys.extend(parse(&text));
+        keys.extend(own);
     }
     Ok(keys)
 }
 
-/// Reads a text file. Invalid UTF-8 is tolerated, because comments may use any encoding.
-fn read_text(path: &Path) -> Result<String, String> {
-    let mut bytes = Vec::new();
-    File::open(path)
-        .and_then(|file| file.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes))
-        .map_err(|why| format!("cannot read {}: {why}", path.display()))?;
-    if bytes.len() > FILE_BYTES_MAX {
-        return Err(format!("{} is larger than {FILE_BYTES_MAX} bytes", path.display()));
-    }
-    Ok(String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').replace("\r\n", "\n"))
+fn read_file(path: &Path) -> Result<Keys, String> {
+    let bytes = crate::text_file::read_bytes(path).map_err(|why| why.to_string());
+    bytes.and_then(|it| parse(&it)).map_err(|why| format!("cannot read {}: {why}", path.display()))
 }
 
-/// Parses Java properties.
-pub(super) fn parse(text: &str) -> Keys {
-    let lines = text.lines().map(str::trim).filter(|line| !line.starts_with(['#', '!']));
+/// Parses a file in the way that ZooKeeper does, which is as ISO 8859-1 whatever its encoding is.
+pub(super) fn parse(file: &[u8]) -> Result<Keys, String> {
+    if file.contains(&0) {
+        return Err("the file contains null bytes, as UTF-16 does; save it as ASCII".into());
+    }
+    // The parser drops a last line that is continued.
+    let text = format!("{}\n\n", decode_latin1(base::text::without_mark(file)));
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    let lines = Vec::from_iter(text.lines());
     let mut keys = Keys::new();
-    for line in unescape(&Vec::from_iter(lines).join("\n")) {
-        let (key, rest) = line.split_at(line.find(['=', ':', ' ', '\t']).unwrap_or(line.len()));
-        let value = rest.trim_start().strip_prefix(['=', ':']).unwrap_or(rest);
-        if !key.is_empty() {
-            let bare = key.trim_start_matches("zookeeper.");
-            let key = if table::matches(NEVER_PREFIXED, bare) { key } else { bare };
-            keys.insert(key.into(), value.trim().into());
-        }
-    }
-    keys
-}
-
-/// Splits text into logical lines, joining continuation lines and decoding Java escape sequences.
-fn unescape(text: &str) -> Vec<String> {
-    let mut lines = Vec::new();
-    let mut units: Vec<u16> = Vec::new();
-    let mut letters = text.chars();
-    while let Some(mut letter) = letters.next() {
-        if letter == '\n' {
-            lines.push(String::from_utf16_lossy(&std::mem::take(&mut units)));
-            continue;
-        }
-        if letter == '\\' {
-            letter = match letters.next() {
-                None | Some('\n') => continue,
-                Some('t') => '\t',
-                Some('n') => '\n',
-                Some('r') => '\r',
-                Some('f') => '\x0c',
-                Some(other) => other,
-            };
-            if letter == 'u'
-                && let Some((digits, rest)) = letters.as_str().split_at_checked(4)
-                && let Ok(unit) = u16::from_str_radix(digits, 16)
-            {
-                units.push(unit);
-                letters = rest.chars();
-                continue;
+    for line in PropertiesIter::new_with_encoding(text.as_bytes(), UTF_8) {
+        match line.map(Line::consume_content) {
+            Ok(LineContent::KVPair(key, value)) => {
+                let trim = |it| str::trim_matches(it, |letter| letter <= ' ');
+                let bare = trim(&key).trim_start_matches("zookeeper.");
+                let key = if table::matches(NEVER_PREFIXED, bare) { trim(&key) } else { bare };
+                keys.extend((!key.is_empty()).then(|| (key.into(), trim(&value).into())));
+            }
+            Ok(LineContent::Comment(_)) => {}
+            Err(why) => {
+                // Unlike Java, the parser also decodes the escape sequences in comments.
+                let line = why.line_number().and_then(|it| lines.get(it - 1));
+                if !line.is_some_and(|it| it.trim_ascii_start().starts_with(['#', '!'])) {
+                    return Err(why.to_string());
+                }
             }
         }
-        units.extend_from_slice(letter.encode_utf16(&mut [0; 2]));
     }
-    lines.push(String::from_utf16_lossy(&units));
-    lines
+    Ok(keys)
 }
 
 /// Removes keys that have an empty value. Returns an error if the default for such a key is less

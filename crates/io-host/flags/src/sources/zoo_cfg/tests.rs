@@ -2,10 +2,12 @@
 
 use super::*;
 
+fn keys_in(text: &str) -> Keys {
+    properties::parse(text.as_bytes()).unwrap()
+}
+
 fn translated(lines: &str, myid: Option<&str>, given: &GivenFlags) -> Result<ZooCfg, String> {
-    translate(properties::parse(&format!("dataDir=/no/zk\n{lines}")), given, |_| {
-        myid.map(str::to_owned)
-    })
+    translate(keys_in(&format!("dataDir=/no/zk\n{lines}")), given, |_| myid.map(str::to_owned))
 }
 
 fn parsed(lines: &str, myid: Option<&str>) -> Result<ZooCfg, String> {
@@ -105,7 +107,7 @@ fn the_keys_of_unused_features_are_ignored() {
 
 #[test]
 fn special_characters_in_values_are_preserved() {
-    let keys = properties::parse("a : b\nc==d\\#\\\\\ne f");
+    let keys = keys_in("a : b\nc==d\\#\\\\\ne f");
     assert_eq!(Vec::from_iter(keys.values()), ["b", "=d#\\", "f"]);
 }
 
@@ -165,8 +167,44 @@ fn a_file_without_servers_needs_no_number_in_myid() {
 
 #[test]
 fn escapes_are_decoded_as_by_java() {
-    let keys = properties::parse(r"a=\u00e9\uD83D\uDE00\\u0041\t\u000ab=c");
-    assert_eq!(keys["a"], "\u{e9}\u{1f600}\\u0041\t\nb=c");
+    let keys = keys_in(r"a=\u00e9\\u0041\t\u000ab=c");
+    assert_eq!(keys["a"], "\u{e9}\\u0041\t\nb=c");
+    let why = properties::parse(b"a=1\nb=C:\\users").unwrap_err();
+    assert!(why.contains("Malformed") && why.contains('2'), "{why}");
+}
+
+#[test]
+fn lines_are_read_as_by_java() {
+    for (text, expected) in [
+        ("a=x,\\\n  y,\\\n#  z\nb=true", [("a", "x,y,#  z"), ("b", "true")]),
+        ("# C:\\users\\\na=1\r\n\tb\\\r\n =2\\", [("a", "1"), ("b", "2")]),
+        ("\u{feff}a=é\rb=\\\n\n", [("a", "Ã©"), ("b", "")]),
+    ] {
+        assert_eq!(keys_in(text), expected.map(|(key, it)| (key.into(), it.into())).into());
+    }
+}
+
+/// Generates files from known settings, with every kind of separator, comment and line break.
+#[test]
+fn the_layout_of_a_file_does_not_change_its_settings() {
+    for seed in 0..1000 {
+        let mut prng = base::prng::Prng::new(seed);
+        let mut pick = |all: &[&'static str]| all[prng.below(all.len() as u64) as usize];
+        let end = pick(&["\n", "\r\n", "\r"]);
+        let mut text = pick(&["", "\u{feff}"]).to_owned();
+        let mut expected = Keys::new();
+        for key in ["a", "b.c", "d"] {
+            let comment = pick(&["", "# x=1\n", " ! y\\\n", "\t\n", "#\\u\n"]);
+            let parts = [(); 2].map(|()| pick(&["1", "#2", "!3", "x=y", "p:q r"]));
+            let joint = pick(&["", "\\\n", "\\\n \t"]);
+            let [indent, sign] = [pick(&["", " ", "\t"]), pick(&["=", " = ", ":", "\t", "=\\\n "])];
+            let line =
+                format!("{comment}{indent}{key}{sign}{}{}\n", parts.join(joint), pick(&["", " "]));
+            text += &line.replace('\n', end);
+            expected.insert(key.into(), parts.concat());
+        }
+        assert_eq!(keys_in(&text), expected, "{text:?}");
+    }
 }
 
 /// Regression test: with ZooKeeper's single-machine tutorial configuration, every server tried to

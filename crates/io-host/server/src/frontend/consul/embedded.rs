@@ -163,10 +163,15 @@ impl ConsulService {
         let permit = self.permit(caller, local.writes());
         Ok(match local {
             Local::Describe(render) => {
-                let cluster = self.keyspace.cluster().await?;
-                let node = self.agent.inspect(|it| it.node().clone());
-                let permit = if node.meta.is_empty() { None } else { permit.await.ok() };
-                render(&Description::new(node, Some(cluster), permit.as_ref()))
+                let cluster = Some(self.keyspace.cluster().await?);
+                let has_meta = self.agent.inspect(|it| !it.node().meta.is_empty());
+                let permit = if has_meta { permit.await.ok() } else { None };
+                render(&self.agent.inspect(|it| Description::new(it, cluster, permit.as_ref())))
+            }
+            Local::Metrics(render) => {
+                let permit = permit.await?;
+                let cluster = Some(self.keyspace.cluster().await?);
+                render(&self.agent.inspect(|it| Description::for_metrics(it, cluster, &permit))?)
             }
             Local::View(view) => self.agent.view(view, || self.permit(caller, false)).await?,
             Local::Update { id, outcome } => self.agent.update(&id, outcome, &permit.await?).await,

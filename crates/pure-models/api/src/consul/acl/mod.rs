@@ -235,6 +235,14 @@ pub(super) fn policies(request: &Request) -> Checked<Call> {
     })
 }
 
+/// Lists the names of the policies that do not grant what their text says.
+pub(super) fn misread_policies(request: &Request) -> Checked<Call> {
+    request.read(Read::Policies, |response| {
+        let policies = response.rows.iter().filter_map(|row| row.policy());
+        Reply::list(policies.filter(|it| rules::is_misread(it)).map(|it| &it.name))
+    })
+}
+
 pub(super) fn delete_policy(request: &Request) -> Checked<Call> {
     request.write_and_confirm(Action::DeletePolicy(id_in(request.name)?))
 }

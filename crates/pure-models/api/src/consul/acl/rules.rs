@@ -1,133 +1,140 @@
-//! Parses policy rules from JSON or from the subset of HCL that they use: blocks, labels and
-//! strings.
-//!
-//! Rules are parsed before the caller is authorized, so the parser does not evaluate expressions
-//! and does not recurse.
+//! Reads the rules of a policy from HCL or JSON. Anything that is not understood is an error,
+//! because it may be meant to deny something.
 
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use consul::{Grant, Resource, Rule};
+use consul::{AclPolicy, Grant, Resource, Rule};
+use core::cell::Cell;
+use serde_json::de::StrRead;
+use syntax::{Entry, Node, Value};
 
-const RESOURCES: [(&str, Resource); 8] = [
-    ("key", Resource::Key),
-    ("service", Resource::Service),
-    ("node", Resource::Node),
-    ("session", Resource::Session),
-    ("event", Resource::Event),
-    ("agent", Resource::Agent),
-    ("acl", Resource::Acl),
-    ("operator", Resource::Operator),
+/// The rules that have a single value, and those that have a block for each name or prefix. Rules
+/// for a resource type that does not exist in Trimaran are checked, but have no effect.
+const UNNAMED: [(&str, Option<Resource>); 5] = [
+    ("acl", Some(Resource::Acl)),
+    ("operator", Some(Resource::Operator)),
+    ("keyring", None),
+    ("mesh", None),
+    ("peering", None),
+];
+const NAMED: [(&str, Option<Resource>); 8] = [
+    ("key", Some(Resource::Key)),
+    ("service", Some(Resource::Service)),
+    ("node", Some(Resource::Node)),
+    ("session", Some(Resource::Session)),
+    ("event", Some(Resource::Event)),
+    ("agent", Some(Resource::Agent)),
+    ("query", None),
+    ("identity", None),
 ];
 
-/// Resource types that do not exist in Trimaran. Rules for them are accepted and ignored.
-const ABSENT: [&str; 5] = ["query", "keyring", "mesh", "peering", "identity"];
-
-/// The maximum nesting depth, as in `key`, the key name, and `policy`.
-const DEPTH_MAX: usize = 3;
+const NO_POLICY: &str = "the block has no policy";
 
 /// Parses the rules of a policy, or returns a description of the error.
 pub(super) fn parse(text: &str) -> Result<Vec<Rule>, String> {
+    let text = base::text::decode(text.as_bytes()).unwrap_or(text);
+    let root = match syntax::is_json(text) {
+        true => syntax::parse_json(StrRead::new(text), &Cell::new(1)),
+        false => syntax::parse_hcl(text),
+    };
+    let root = root.map_err(|why| format!("line {}: {}", why.line, why.message))?;
     let mut rules = Vec::new();
-    let mut bytes = 0;
-    read(text, &mut |path, value| {
-        // Each value in a block gets a copy of the block's name, so limit the total size.
-        bytes += path.get(1).map_or(0, String::len);
-        if bytes > 2 * text.len() {
-            return Err("a block contains duplicate fields".into());
+    // As in Consul, a value that is repeated replaces the earlier one.
+    let mut unnamed = UNNAMED.map(|(kind, resource)| (kind, resource, None));
+    for Entry { key, node } in root.entries().unwrap_or_default() {
+        let kind = key.to_ascii_lowercase();
+        if let Some((.., value)) = unnamed.iter_mut().find(|it| it.0 == kind) {
+            *value = grant(node, None).map_err(|why| format!("`{kind}`: {why}"))?;
+            continue;
         }
-        rule(path, value).map(|it| rules.extend(it))
-    })?;
+        let word = kind.strip_suffix("_prefix");
+        let known = NAMED.iter().find(|it| it.0 == word.unwrap_or(&kind));
+        let &(_, resource) = known.ok_or_else(|| format!("unknown rule {key:?}"))?;
+        let names = node.entries().ok_or_else(|| format!("`{kind}` needs a name and a block"))?;
+        for Entry { key: name, node } in names {
+            let grant =
+                blocks(node, resource).map_err(|why| format!("`{kind} {name:?}`: {why}"))?;
+            let is_prefix = word.is_some();
+            rules.extend(resource.map(|resource| Rule {
+                resource,
+                is_prefix,
+                name: name.clone(),
+                grant,
+            }));
+        }
+    }
+    rules.extend(unnamed.into_iter().filter_map(|(_, resource, grant)| {
+        Some(Rule { resource: resource?, is_prefix: false, name: String::new(), grant: grant? })
+    }));
     Ok(rules)
 }
 
-type Add<'a> = dyn FnMut(&[String], &str) -> Result<(), String> + 'a;
-
-fn rule(path: &[String], value: &str) -> Result<Option<Rule>, String> {
-    let kind = path.first().map_or("", String::as_str);
-    let (word, is_prefix) = kind.strip_suffix("_prefix").map_or((kind, false), |word| (word, true));
-    let resource = RESOURCES.iter().find(|(name, _)| *name == word).map(|(_, resource)| *resource);
-    let (resource, name) = match (resource, path) {
-        (Some(resource @ (Resource::Acl | Resource::Operator)), [_]) => (resource, String::new()),
-        (Some(resource), [_, name, field]) if field == "policy" && resource < Resource::Acl => {
-            (resource, name.clone())
+/// Returns true if a stored policy's rules are not those that its text has. Up to release 0.3,
+/// whatever could not be read was left out.
+pub(super) fn is_misread(policy: &AclPolicy) -> bool {
+    let effect = |rules: &[Rule]| {
+        let mut grants = BTreeMap::new();
+        for Rule { resource, is_prefix, name, grant } in rules {
+            let name = resource.canonical(name).into_owned();
+            let strongest = grants.entry((*resource, *is_prefix, name)).or_insert(*grant);
+            *strongest = Grant::max(*strongest, *grant);
         }
-        (Some(Resource::Service), [_, _, field]) if field == "intentions" => return Ok(None),
-        _ if ABSENT.contains(&word) => return Ok(None),
-        _ => return Err(format!("unknown rule `{}`", path.join(" "))),
+        grants
     };
-    let grant = match value {
+    // The built-in policy has rules, but no text.
+    !policy.text.is_empty()
+        && parse(&policy.text).map(|it| effect(&it)) != Ok(effect(&policy.rules))
+}
+
+/// Returns what a name's blocks grant. JSON can list several, of which the strongest applies.
+fn blocks(node: &Node, resource: Option<Resource>) -> Result<Grant, String> {
+    let mut strongest = None;
+    for block in node.items() {
+        let Value::Object(fields) = &block.value else { return Err("expected a block".into()) };
+        let mut policy = None;
+        for Entry { key, node } in fields {
+            match key.to_ascii_lowercase().as_str() {
+                "policy" => policy = grant(node, resource)?,
+                "intentions" if matches!(resource, Some(Resource::Service) | None) => {
+                    grant(node, None)?;
+                }
+                _ => return Err(format!("unknown field {key:?}")),
+            }
+        }
+        strongest = strongest.max(Some(policy.ok_or(NO_POLICY)?));
+    }
+    Ok(strongest.ok_or(NO_POLICY)?)
+}
+
+/// Parses an access level. An empty one is the same as none.
+fn grant(node: &Node, resource: Option<Resource>) -> Result<Option<Grant>, String> {
+    let Value::Text(text) = &node.value else { return Err("expected a string".into()) };
+    Ok(Some(match text.as_str() {
+        "" => return Ok(None),
         "read" => Grant::Read,
-        "list" if resource == Resource::Key => Grant::Read,
+        "list" if resource == Some(Resource::Key) => Grant::Read,
         "write" => Grant::Write,
         "deny" => Grant::Deny,
-        _ => return Err(format!("invalid policy {value:?} in `{}`", path.join(" "))),
-    };
-    Ok(Some(Rule { resource, is_prefix, name, grant }))
+        _ => return Err(format!("invalid policy {text:?}")),
+    }))
 }
 
-/// Calls `add` with each value and the path of names leading to it. JSON and HCL have the same
-/// structure, and both allow repeated names.
-fn read(mut text: &str, add: &mut Add) -> Result<(), String> {
-    // The names read so far, and the length of the path at each open block.
-    let mut path = Vec::new();
-    let mut blocks = Vec::new();
-    let mut expects_value = false;
-    loop {
-        text = skip_blanks(text);
-        let own = blocks.last().copied().unwrap_or(0);
-        let has_name = path.len() > own;
-        match text.chars().next() {
-            None if blocks.is_empty() && !has_name => return Ok(()),
-            Some('=' | ':') if has_name && !expects_value => expects_value = true,
-            Some('{' | '[') => {
-                blocks.push(path.len());
-                expects_value = false;
-            }
-            Some('}' | ']') if !has_name && blocks.pop().is_some() => {
-                path.truncate(blocks.last().copied().unwrap_or(0))
-            }
-            Some(',') if !has_name => {}
-            _ => {
-                let near = || {
-                    format!("unexpected text at {:?}", text.chars().take(24).collect::<String>())
-                };
-                let (word, rest) = word(text)
-                    .filter(|_| expects_value || path.len() < DEPTH_MAX)
-                    .ok_or_else(near)?;
-                if core::mem::take(&mut expects_value) {
-                    add(&path, &word)?;
-                    path.truncate(own);
-                } else {
-                    path.push(word);
-                }
-                text = rest;
-                continue;
-            }
-        }
-        text = text.get(1..).unwrap_or_default();
-    }
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-fn skip_blanks(mut text: &str) -> &str {
-    loop {
-        text = text.trim_start();
-        let comments = [("#", "\n"), ("//", "\n"), ("/*", "*/")];
-        let Some((_, end)) = comments.iter().find(|(start, _)| text.starts_with(start)) else {
-            return text;
+    #[test]
+    fn a_stored_policy_is_misread_if_its_text_means_something_else() {
+        let stored = |text: &str, read_as: &str| {
+            let rules = read_as.split(';').flat_map(|it| parse(it).unwrap()).collect();
+            is_misread(&AclPolicy { text: text.into(), rules, ..AclPolicy::default() })
         };
-        text = text.split_once(end).map_or("", |(_, rest)| rest);
+        let all = r#"key_prefix "" { policy = "write" }"#;
+        assert!(!stored(all, all) && !stored("", all));
+        assert!(stored(&format!("{all} /* open"), all));
+        assert!(stored(r#"acl = "write" acl = "read""#, r#"acl = "write";acl = "read""#));
+        assert!(!stored(r#"acl = "read" acl = "write""#, r#"acl = "read";acl = "write""#));
     }
-}
-
-/// Reads an identifier or quoted string, and returns it along with the remaining text.
-fn word(text: &str) -> Option<(String, &str)> {
-    if text.starts_with('"') {
-        let mut strings = serde_json::Deserializer::from_str(text).into_iter::<String>();
-        return Some((strings.next()?.ok()?, text.get(strings.byte_offset()..)?));
-    }
-    let end = text
-        .find(|it: char| !it.is_ascii_alphanumeric() && !"_-".contains(it))
-        .unwrap_or(text.len());
-    (end > 0).then_some(text.split_at(end)).map(|(word, rest)| (word.into(), rest))
 }

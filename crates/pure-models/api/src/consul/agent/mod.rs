@@ -10,7 +10,7 @@ use super::filter::{Entry, Filter};
 use super::input::Request;
 use super::reply::{Checked, JsonWriter, Reply, bad, not_supported};
 use super::{definition, format as shape};
-use agent::{Agent, Change, Outcome, Rejected, View};
+use agent::{Agent, AgentStats, Change, Outcome, Rejected, View};
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -22,7 +22,7 @@ use consul::{NODE_MAINTENANCE, SERVICE_MAINTENANCE};
 use core::time::Duration;
 use serde_json::{Value as Json, json};
 
-/// The action that an agent must perform for a request. Except for `View` and `Describe`, the
+/// The action that an agent must perform for a request. Unless it has a way to render one, the
 /// response is [`Reply::done`].
 #[allow(missing_docs, reason = "the variants describe their fields")]
 pub enum Local {
@@ -36,6 +36,8 @@ pub enum Local {
     /// Describes the agent. Only the node's metadata requires a permission, because many clients
     /// cannot start without the rest.
     Describe(Render<Description>),
+    /// Reports metrics. This requires read permission on the agent.
+    Metrics(Render<Description>),
     /// Controls the agent process. This requires write permission on the agent.
     Control(Control),
 }
@@ -69,17 +71,34 @@ pub struct Description {
     pub(super) node: Node,
     /// The cluster information on a server, or `None` on a client agent.
     pub(super) cluster: Option<Cluster>,
+    pub(super) figures: AgentStats,
 }
 
 impl Description {
-    /// Describes a node. Its metadata is left out unless `permit` may read the node or its agent.
+    /// Describes an agent. Its metadata is left out unless `permit` may read the node or its agent.
     #[must_use]
-    pub fn new(mut node: Node, cluster: Option<Cluster>, permit: Option<&Permit>) -> Self {
+    pub fn new(agent: &Agent, cluster: Option<Cluster>, permit: Option<&Permit>) -> Self {
+        let mut node = agent.node().clone();
         let reads = |resource| permit.is_some_and(|it| it.reads(resource, &node.name));
         if !reads(Resource::Agent) && !reads(Resource::Node) {
             node.meta.clear();
         }
-        Self { node, cluster }
+        Self { node, cluster, figures: agent.figures() }
+    }
+
+    /// Describes an agent for [`Local::Metrics`].
+    ///
+    /// # Errors
+    /// Fails unless `permit` may read the agent.
+    pub fn for_metrics(
+        agent: &Agent,
+        cluster: Option<Cluster>,
+        permit: &Permit,
+    ) -> Result<Self, Reply> {
+        match permit.reads(Resource::Agent, &agent.node().name) {
+            true => Ok(Self::new(agent, cluster, Some(permit))),
+            false => Err(Rejection::Denied.into()),
+        }
     }
 }
 
@@ -87,7 +106,7 @@ impl Local {
     /// Returns true if the request requires some write permission.
     #[must_use]
     pub const fn writes(&self) -> bool {
-        !matches!(self, Self::View(_) | Self::Describe(_))
+        !matches!(self, Self::View(_) | Self::Describe(_) | Self::Metrics(_))
     }
 
     /// Returns the read that must succeed before a Trimaran user may make this request. The agent
@@ -100,7 +119,9 @@ impl Local {
             Self::Update { id, outcome } if outcome.status == Health::Critical => {
                 agent.at_risk().of_failure(id)
             }
-            Self::Update { .. } | Self::View(_) | Self::Describe(_) => Vec::new(),
+            Self::Update { .. } | Self::View(_) | Self::Describe(_) | Self::Metrics(_) => {
+                Vec::new()
+            }
         };
         let node = agent.node().name.clone();
         (!checks.is_empty()).then_some(Read::MayFailChecks { node, checks, writable: None })
@@ -109,7 +130,7 @@ impl Local {
     pub(super) fn pretty(mut self) -> Self {
         match &mut self {
             Self::View(view) => super::call::indent(&mut view.render),
-            Self::Describe(render) => super::call::indent(render),
+            Self::Describe(render) | Self::Metrics(render) => super::call::indent(render),
             _ => {}
         }
         self

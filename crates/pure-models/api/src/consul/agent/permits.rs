@@ -60,6 +60,12 @@ impl Permits {
         Self { known: BTreeMap::new(), is_open: !expects_acls }
     }
 
+    /// Returns true if the cluster has neither ACLs nor users, as far as the agent knows.
+    #[must_use]
+    pub const fn is_open(&self) -> bool {
+        self.is_open
+    }
+
     /// Returns the cached permit if it is fresh. Otherwise, the caller must query the servers and
     /// pass the result to [`Self::on_result`].
     #[must_use]

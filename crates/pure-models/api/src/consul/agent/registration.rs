@@ -149,6 +149,12 @@ fn check(fields: &Fields, id: String, source: Source) -> Checked<CheckDefinition
     let not_supported = ["Script", "DockerContainerID", "H2PING", "UDP", "OSService"];
     fields.reject(&not_supported, "this check type")?;
     fields.reject(&["Namespace", "Partition"], "namespaces and partitions")?;
+    // The API takes a number as nanoseconds, which nobody means in a file.
+    let durations = ["TTL", "Interval", "Timeout", "DeregisterCriticalServiceAfter"];
+    let without_unit = durations.iter().find(|it| fields.is_set(it) && fields.get(it).is_number());
+    if let (Some(name), Source::File { .. }) = (without_unit, source) {
+        return Err(bad(format!("{name} has no unit; write a duration such as \"30s\"")));
+    }
     let runner = runner(fields, source)?;
     let after = Some(fields.duration("DeregisterCriticalServiceAfter")?).filter(|it| !it.is_zero());
     let check = definition::check(fields, String::new(), checked_name(&id)?)?;

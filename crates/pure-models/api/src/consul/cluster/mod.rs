@@ -1,8 +1,8 @@
-//! The endpoints that describe the cluster: `/v1/status`, the local agent, and the member list.
+//! The endpoints that describe the cluster: `/v1/status` and the member list.
 
 pub(super) mod autopilot;
+pub(super) mod own;
 
-use super::agent::{Description, Local};
 use super::call::{Call, Cluster, ClusterMember, NamedServer};
 use super::input::Request;
 use super::reply::{Checked, Reply};
@@ -306,40 +306,4 @@ pub(super) fn remove_peer(request: &Request) -> Checked<Call> {
     let rights =
         request.query(Read::OwnRights { node: request.context.node.clone(), writes: true });
     Ok(Call::Remove { rights, server, command: None })
-}
-
-/// Describes the local agent.
-pub(super) fn own(request: &Request) -> Checked<Local> {
-    let settings = request.context.settings.clone();
-    let describe = move |Description { node, cluster }: &Description| {
-        let datacenter = &settings.datacenter;
-        let is_server = cluster.is_some();
-        let cluster = cluster.clone().unwrap_or_default();
-        let member = GossipMember {
-            name: &node.name,
-            host: &node.address,
-            port: 0,
-            liveness: Liveness::Alive,
-            role: if is_server { "consul" } else { "node" },
-            agent: None,
-        };
-        json!({
-            "Config": {
-                "Datacenter": datacenter, "PrimaryDatacenter": datacenter, "NodeName": node.name, "NodeID": node.id,
-                "Server": is_server, "Revision": "trimaran", "Version": VERSION,
-                "SessionTTLMin": settings.session_ttl_min.as_nanos() as u64,
-            },
-            "DebugConfig": {
-                "Datacenter": datacenter, "NodeName": node.name, "DNSDomain": format!("{}.", settings.domain),
-                "AdvertiseAddrLAN": node.address, "SessionTTLMin": format!("{:?}", settings.session_ttl_min),
-            },
-            "Member": member.json(datacenter),
-            "Stats": {
-                "build": { "version": VERSION, "revision": "trimaran" },
-                "consul": { "server": is_server.to_string(), "leader_addr": cluster.leader_address() },
-            },
-            "Meta": node.meta,
-        })
-    };
-    Ok(Local::Describe(Box::new(move |it| Reply::json(&describe(it)))))
 }

@@ -48,7 +48,9 @@ fn id_in(request: &Request) -> Checked<Uuid> {
 
 pub(in crate::consul) fn create(request: &Request) -> Checked<Call> {
     let fields = request.fields()?;
-    let known = "Name Node Behavior Checks NodeChecks ServiceChecks LockDelay TTL ID CreateIndex ModifyIndex";
+    let known = "Name Node Behavior Checks NodeChecks ServiceChecks LockDelay TTL ID CreateIndex \
+        ModifyIndex Namespace Partition";
+    fields.reject(&["Namespace", "Partition"], "namespaces and partitions")?;
     fields.reject_unknown(&Vec::from_iter(known.split(' ')), "the session")?;
     let context = request.context;
     let node = Some(fields.name(&["Node"])?)
@@ -79,13 +81,20 @@ pub(in crate::consul) fn create(request: &Request) -> Checked<Call> {
     })
 }
 
-/// Parses the node and service checks. An empty list means no checks. The session only defaults to
-/// the agent's own check if no list is given at all.
+/// Parses the node and service checks. As in Consul, a session depends on its agent's own check
+/// unless it sets `NodeChecks`, and an empty `Checks` or `NodeChecks` cancels both lists.
 fn checks(fields: &Fields) -> Checked<(Vec<String>, Vec<String>)> {
-    let is_default = fields.get("Checks").is_null() && fields.get("NodeChecks").is_null();
-    let mut of_node = [fields.texts("NodeChecks")?, fields.texts("Checks")?].concat();
-    of_node.extend(is_default.then(|| NODE_CHECK.into()));
-    of_node.dedup();
+    let mut of_node = match fields.get("NodeChecks").is_null() {
+        true => Vec::from([NODE_CHECK.into()]),
+        false => fields.texts("NodeChecks")?,
+    };
+    let mut older = fields.texts("Checks")?;
+    if of_node.is_empty() || older.is_empty() && !fields.get("Checks").is_null() {
+        of_node.clear();
+    } else if older != [NODE_CHECK] {
+        older.retain(|it| !of_node.iter().take(CHECKS_MAX).any(|own| own == it));
+        of_node.append(&mut older);
+    }
     let objects = fields.objects("ServiceChecks")?;
     let of_services = objects.iter().map(|it| it.text("ID")).collect::<Checked<Vec<_>>>()?;
     of_node.iter().chain(&of_services).try_for_each(|id| checked_name(id).map(drop))?;

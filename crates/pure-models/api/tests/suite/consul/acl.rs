@@ -88,6 +88,44 @@ fn expired_or_missing_token_is_denied() {
 }
 
 #[test]
+fn a_repeated_value_replaces_the_earlier_one() {
+    let rules = r#"acl = "write" acl = "read" key "app/a" { policy = "write" policy = "read" }"#;
+    let (mut site, _) = with_policies(&[rules]);
+    let calls =
+        [("GET", "acl/tokens"), ("PUT", "acl/token"), ("GET", "kv/app/a"), ("PUT", "kv/app/a")];
+    assert_eq!(
+        calls.map(|(method, path)| site.call(method, path, "{}").status),
+        [200, 403, 200, 403]
+    );
+    assert_eq!(site.call("GET", "agent/metrics", "").status, 403);
+    assert_eq!(site.get("internal/misread-policies"), json!([]));
+}
+
+/// Generates policies from known rules, and damages each one in a way that could hide a rule.
+#[test]
+fn a_policy_is_read_whole_or_rejected() {
+    let (mut site, management) = with_policies(&[]);
+    site.context.secret = Some(management);
+    for seed in 0..300 {
+        let mut prng = base::prng::Prng::new(seed);
+        let mut pick = |all: &[&'static str]| all[prng.below(all.len() as u64) as usize];
+        let mut tokens = Vec::new();
+        for name in ["\"a\"", "b", "\"#c\""] {
+            let grant = pick(&["\"read\"", "\"write\"", "\"deny\""]);
+            tokens.extend([pick(&["key", "node_prefix"]), name, "{", "policy", "=", grant, "}"]);
+        }
+        let blank = pick(&[" ", "\r\n", " # x\n", " /* y */ ", "\t// z\n"]);
+        let mut status = |tokens: &[&str]| {
+            let body = json!({ "Name": format!("p{seed}"), "Rules": tokens.join(blank) });
+            site.call("PUT", "acl/policy", &body.to_string()).status
+        };
+        let mut damaged = tokens.clone();
+        damaged.remove(prng.below(tokens.len() as u64) as usize);
+        assert_eq!([status(&damaged), status(&tokens)], [400, 200], "{damaged:?}");
+    }
+}
+
+#[test]
 fn invalid_acl_rules_are_rejected() {
     let repeated = format!("key {:?} {{ {} }}", "k".repeat(10_000), "policy = read ".repeat(1000));
     let deep = "a { ".repeat(100_000);
@@ -96,6 +134,14 @@ fn invalid_acl_rules_are_rejected() {
         r#"keys "a" { policy = "read" }"#,
         r#"key "a" { policy = "read""#,
         "key = ",
+        "key_prefix \"\" { policy = \"write\" }\n/* private\nkey \"a\" { policy = \"deny\" }",
+        "key_prefix \"secret/\" {\n  # policy = \"deny\"\n}",
+        r#"{"key_prefix":{"secret/":{}}}"#,
+        r#"key "a" { policy = ["deny", "write"] }"#,
+        r#"key "a" { policy = write }"#,
+        r#"key "a" { policy = "write" ]"#,
+        r#"acl_prefix = "write""#,
+        r#"query "" {}"#,
         "}",
         &deep,
         &repeated,

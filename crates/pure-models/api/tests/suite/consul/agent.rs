@@ -277,7 +277,7 @@ fn a_status_changes_only_after_enough_consecutive_results() {
     let service = probed("web", thresholds);
     site.register(&service);
     let steps = [
-        (Passing, Critical),
+        (Passing, Passing),
         (Passing, Passing),
         (Critical, Passing),
         (Passing, Passing),

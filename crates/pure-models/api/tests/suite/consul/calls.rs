@@ -191,3 +191,34 @@ fn invalid_or_unsupported_requests_get_their_status_and_change_nothing() {
     assert_eq!(site.machine.summary(), Site::with_hosts(1).machine.summary());
     assert_eq!([site.names("agent/services"), site.names("agent/checks")], ["", ""]);
 }
+
+#[test]
+fn a_session_depends_on_the_same_checks_as_in_consul() {
+    let mut site = Site::with_hosts(1);
+    for id in ["x", "y"] {
+        site.put(
+            "agent/check/register",
+            &format!(r#"{{"Name":"{id}","TTL":"1h","Status":"passing"}}"#),
+        );
+    }
+    for (body, checks) in [
+        ("{}", json!(["serfHealth"])),
+        (r#"{"Checks":["x"]}"#, json!(["serfHealth", "x"])),
+        (r#"{"Checks":["x","serfHealth"]}"#, json!(["serfHealth", "x"])),
+        (r#"{"Checks":["x"],"NodeChecks":["y"]}"#, json!(["y", "x"])),
+        (r#"{"Checks":["serfHealth"],"NodeChecks":["y"]}"#, json!(["y"])),
+        (r#"{"Checks":["x"],"NodeChecks":[]}"#, json!([])),
+        (r#"{"Checks":[]}"#, json!([])),
+    ] {
+        let id = site.session(body);
+        assert_eq!(site.get(&format!("session/info/{id}"))[0]["NodeChecks"], checks, "{body}");
+    }
+}
+
+#[test]
+fn a_request_for_other_data_is_never_answered_with_an_empty_or_local_result() {
+    let mut site = Site::new();
+    for (path, status) in [("kv?keys", 301), ("/kv/a", 400), ("kv/a?datacenter=dc2", 500)] {
+        assert_eq!(site.call("GET", path, "").status, status, "{path}");
+    }
+}

@@ -132,6 +132,8 @@ fn an_alias_inside_the_domain_is_returned_with_its_addresses() {
         ("h.node", TYPE::AAAA, &["h.node A.Node", "A.Node fd00::1"]),
         ("db.service", TYPE::CNAME, &["db.service h.node"]),
         ("hex.service", TYPE::A, &["hex.service 0a000007.addr.dc1", "0a000007.addr.dc1 10.0.0.7"]),
+        ("far.service.dc1.dc", TYPE::A, &["far.service.dc1.dc db.example.org"]),
+        ("a.node.dc1.dc", TYPE::A, &["a.node.dc1.dc 10.9.0.1"]),
         ("gone.service", TYPE::A, &["gone.service no.node"]),
         ("far.service", TYPE::A, &["far.service db.example.org"]),
         ("self.service", TYPE::A, &["self.service 10.9.0.1"]),

@@ -217,7 +217,10 @@ impl Site {
             Local::Update { id, outcome } => _ = agent.update(&id, outcome, &permit, now)?,
             Local::View(view) => return Ok((view.render)(&agent.view(&permit, &view.wanted))),
             Local::Describe(render) => {
-                return Ok(render(&Description::new(agent.node().clone(), None, Some(&permit))));
+                return Ok(render(&Description::new(agent, None, Some(&permit))));
+            }
+            Local::Metrics(render) => {
+                return Ok(render(&Description::for_metrics(agent, None, &permit)?));
             }
             Local::Control(_) => panic!("only a process serves this"),
         }

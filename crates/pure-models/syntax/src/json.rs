@@ -1,18 +1,26 @@
 //! Parses JSON with `serde_json`, recording the line number of each value.
 
-use std::cell::Cell;
-use std::{fmt, io};
-
+use alloc::borrow::ToOwned;
+use alloc::format;
+use alloc::string::ToString;
+use alloc::vec::Vec;
+use core::cell::Cell;
+use core::fmt;
 use serde::de::{self, DeserializeSeed, MapAccess, SeqAccess, Visitor};
 
-use super::tree::{Entry, Node, SyntaxError, Value, too_deep};
-use crate::limits::DEPTH_MAX;
+use super::tree::{DEPTH_MAX, Entry, Node, SyntaxError, Value, too_deep};
 
-pub(crate) fn parse(text: &str) -> Result<Node, SyntaxError> {
-    let line = Cell::new(1);
-    let reader = LineCounter { rest: text.as_bytes(), newlines: 0, line: &line };
-    let mut parser = serde_json::Deserializer::from_reader(reader);
-    let root = NodeSeed { line: &line, depth: 0 }.deserialize(&mut parser);
+/// Parses a value. Each node gets the number that `line` has when it is read, which `input` may
+/// keep up to date.
+///
+/// # Errors
+/// Fails if the input is not valid JSON.
+pub fn parse<'de>(
+    input: impl serde_json::de::Read<'de>,
+    line: &Cell<usize>,
+) -> Result<Node, SyntaxError> {
+    let mut parser = serde_json::Deserializer::new(input);
+    let root = NodeSeed { line, depth: 0 }.deserialize(&mut parser);
     root.and_then(|root| parser.end().map(|()| root)).map_err(|error| {
         let message = error.to_string();
         let reason = message.split(" at line ").next().unwrap_or_default();
@@ -21,30 +29,6 @@ pub(crate) fn parse(text: &str) -> Result<Node, SyntaxError> {
         let line = if error.is_eof() { line.get() } else { at_fault };
         SyntaxError::new(line, format!("invalid JSON: {reason}"))
     })
-}
-
-/// A reader that yields one byte at a time in order to track the parser's position.
-struct LineCounter<'a> {
-    rest: &'a [u8],
-    newlines: usize,
-    /// The line of the last non-whitespace byte. Whitespace is excluded because the parser reads
-    /// one byte past the end of a number.
-    line: &'a Cell<usize>,
-}
-
-impl io::Read for LineCounter<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let Some((slot, (byte, rest))) = buffer.first_mut().zip(self.rest.split_first()) else {
-            return Ok(0);
-        };
-        *slot = *byte;
-        self.rest = rest;
-        self.newlines += usize::from(*byte == b'\n');
-        if !byte.is_ascii_whitespace() {
-            self.line.set(self.newlines + 1);
-        }
-        Ok(1)
-    }
 }
 
 #[derive(Clone, Copy)]

@@ -6,21 +6,27 @@
 //! value   string | number | boolean | "[" value… "]" | "{" entry… "}"
 //! ```
 //!
-//! Commas are optional, and each label wraps its block in another object. The parser recurses once
+//! An entry may be followed by a comma, and each label wraps its block in another object. The parser recurses once
 //! per level, so it limits `depth`, which is the number of objects and lists that enclose a value.
 
 use super::token::{Token, Tokens, invalid};
-use super::tree::{Entry, Node, SyntaxError, Value, too_deep};
-use crate::limits::DEPTH_MAX;
+use super::tree::{DEPTH_MAX, Entry, Node, SyntaxError, Value, too_deep};
+use alloc::borrow::ToOwned;
+use alloc::string::String;
+use alloc::vec::Vec;
+use alloc::{format, vec};
 use serde_json::Number;
 
-pub(crate) fn parse(text: &str) -> Result<Node, SyntaxError> {
+/// Parses a file into an object.
+///
+/// # Errors
+/// Fails at the first text that is not valid HCL.
+pub fn parse(text: &str) -> Result<Node, SyntaxError> {
     let mut tokens = Tokens::new(text);
     let mut entries = Vec::new();
     while let Some(token) = tokens.read()? {
-        if !matches!(token, Token::Punctuation(',')) {
-            entries.push(entry(&mut tokens, token, 1)?);
-        }
+        entries.push(entry(&mut tokens, token, 1)?);
+        tokens.skip_comma()?;
     }
     Ok(Node { line: 1, value: Value::Object(entries) })
 }
@@ -29,7 +35,7 @@ fn entry(tokens: &mut Tokens<'_>, first: Token<'_>, depth: usize) -> Result<Entr
     let line = tokens.line;
     let key = match first {
         Token::Text(text) => text,
-        Token::Word(word) => word.to_owned(),
+        Token::Word(word) => name(tokens, word)?,
         Token::Punctuation(sign) => return Err(unexpected(tokens, sign)),
     };
     let value = match after_key(tokens)? {
@@ -52,7 +58,7 @@ fn block(
 ) -> Result<Value, SyntaxError> {
     let key = match first {
         Token::Text(text) => text,
-        Token::Word(word) => word.to_owned(),
+        Token::Word(word) => name(tokens, word)?,
         Token::Punctuation('{') => return items(tokens, '}', depth, entry).map(Value::Object),
         Token::Punctuation(_) => return Err(invalid(line, "expected `=` or `{` after the key")),
     };
@@ -60,6 +66,14 @@ fn block(
     let next = after_key(tokens)?;
     let value = block(tokens, next, line, depth)?;
     Ok(Value::Object(vec![Entry { key, node: Node { line, value } }]))
+}
+
+/// Checks a key or label that is written without quotes.
+fn name(tokens: &Tokens<'_>, word: &str) -> Result<String, SyntaxError> {
+    let is_name = word.starts_with(|it: char| it.is_alphabetic() || it == '_')
+        && !word.contains('+')
+        && !matches!(word, "true" | "false");
+    is_name.then(|| word.to_owned()).ok_or_else(|| tokens.error("this name needs double quotes"))
 }
 
 fn value(tokens: &mut Tokens<'_>, first: Token<'_>, depth: usize) -> Result<Node, SyntaxError> {
@@ -95,10 +109,11 @@ fn items<T>(
     loop {
         match tokens.read()? {
             None => return Err(invalid(line, "unclosed bracket")),
-            Some(Token::Punctuation(',')) => {}
+            Some(Token::Punctuation(',')) if closing == ']' => {}
             Some(Token::Punctuation(sign)) if sign == closing => return Ok(items),
             Some(first) => items.push(item(tokens, first, depth)?),
         }
+        tokens.skip_comma()?;
     }
 }
 

@@ -1,16 +1,25 @@
 //! Defines the syntax tree shared by the JSON and HCL parsers.
 
-use crate::limits::DEPTH_MAX;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+/// The maximum nesting depth of objects and lists. The parsers are recursive, so this bounds their
+/// stack usage.
+pub const DEPTH_MAX: usize = 16;
 
 /// A value and its line number. For an object entry, this is the line of the key.
 #[derive(Clone)]
-pub(crate) struct Node {
-    pub(crate) line: usize,
-    pub(crate) value: Value,
+#[expect(missing_docs, reason = "described above")]
+pub struct Node {
+    pub line: usize,
+    pub value: Value,
 }
 
+/// A value in either format.
 #[derive(Clone)]
-pub(crate) enum Value {
+#[expect(missing_docs, reason = "as in JSON")]
+pub enum Value {
     Null,
     Bool(bool),
     Number(serde_json::Number),
@@ -20,16 +29,19 @@ pub(crate) enum Value {
     Object(Vec<Entry>),
 }
 
+/// A key of an object and its value.
 #[derive(Clone)]
-pub(crate) struct Entry {
-    pub(crate) key: String,
-    pub(crate) node: Node,
+#[expect(missing_docs, reason = "described above")]
+pub struct Entry {
+    pub key: String,
+    pub node: Node,
 }
 
 impl Node {
     /// Returns the entries of an object. A list of objects is treated as a single object, because
     /// that is how HCL-to-JSON converters represent blocks.
-    pub(crate) fn entries(&self) -> Option<Vec<&Entry>> {
+    #[must_use]
+    pub fn entries(&self) -> Option<Vec<&Entry>> {
         let mut all = Vec::new();
         for item in self.items() {
             let Value::Object(entries) = &item.value else { return None };
@@ -39,18 +51,21 @@ impl Node {
     }
 
     /// Returns the items of a list. Any other value is treated as a list with one item.
-    pub(crate) fn items(&self) -> &[Self] {
+    #[must_use]
+    pub fn items(&self) -> &[Self] {
         match &self.value {
             Value::List(items) => items,
-            _ => std::slice::from_ref(self),
+            _ => core::slice::from_ref(self),
         }
     }
 }
 
 /// A JSON or HCL syntax error. The message never quotes the input.
-pub(crate) struct SyntaxError {
-    pub(crate) line: usize,
-    pub(crate) message: String,
+#[derive(Debug)]
+#[expect(missing_docs, reason = "described above")]
+pub struct SyntaxError {
+    pub line: usize,
+    pub message: String,
 }
 
 impl SyntaxError {

@@ -4,7 +4,10 @@
 //! treated as plain text.
 
 use super::tree::SyntaxError;
-use std::str::Chars;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::str::Chars;
 
 pub(super) enum Token<'a> {
     /// One of `{}[]=,`.
@@ -41,6 +44,10 @@ impl<'a> Tokens<'a> {
             '"' => Token::Text(self.string()?),
             '<' if self.rest.starts_with("<<") => Token::Text(self.heredoc()?),
             _ if is_in_word(first) => Token::Word(self.take_until(|it| !is_in_word(it))),
+            _ if first.is_whitespace() => {
+                let code = u32::from(first);
+                return Err(self.error(&format!("U+{code:04X} looks like a space, but is not one")));
+            }
             ':' => return Err(self.error("expected `=`, not `:`")),
             _ => {
                 return Err(
@@ -49,6 +56,13 @@ impl<'a> Tokens<'a> {
             }
         };
         Ok(Some(token))
+    }
+
+    /// Skips the next token if it is a comma.
+    pub(super) fn skip_comma(&mut self) -> Result<(), SyntaxError> {
+        self.skip_comments()?;
+        self.take(self.rest.starts_with(',').into());
+        Ok(())
     }
 
     pub(super) fn error(&self, message: &str) -> SyntaxError {
@@ -68,7 +82,7 @@ impl<'a> Tokens<'a> {
 
     fn skip_comments(&mut self) -> Result<(), SyntaxError> {
         loop {
-            self.take_until(|it| !it.is_whitespace());
+            self.take_until(|it| !matches!(it, ' ' | '\t' | '\r' | '\n'));
             if self.rest.starts_with('#') || self.rest.starts_with("//") {
                 self.take_until(|it| it == '\n');
             } else if let Some(comment) = self.rest.strip_prefix("/*") {

@@ -1,0 +1,100 @@
+//! Reads the blocks of a PEM file (RFC 7468). Every block is either read or rejected with its line,
+//! since a certificate or revocation list that is skipped changes who may connect.
+
+use rustls::pki_types::CertificateDer;
+
+const BEGIN: &str = "-----BEGIN ";
+
+/// A decoded block.
+pub(crate) struct Block {
+    /// The line on which the block begins, starting at 1.
+    line: usize,
+    pub(crate) label: String,
+    pub(crate) der: Vec<u8>,
+}
+
+/// Decodes all blocks. They may be indented or joined without a line break, and any text may stand
+/// between them.
+pub(crate) fn read(file: &[u8]) -> Result<Vec<Block>, String> {
+    // Tools describe each block in front of it, in whatever encoding the names have.
+    let text = String::from_utf8_lossy(base::text::without_mark(file));
+    let mut blocks = Vec::new();
+    let mut line = 1;
+    let mut is_commented_out = false;
+    for (number, piece) in text.split(BEGIN).enumerate() {
+        // The text before the first block has no end, and any other piece has exactly one.
+        let is_block = number > 0;
+        if let Some((at, _)) = piece.match_indices("--END ").nth(is_block.into()) {
+            let line = line + piece.split_at(at).0.matches('\n').count();
+            return Err(format!("the PEM block that ends on line {line} has no valid BEGIN line"));
+        }
+        if is_block {
+            let block = pem::parse(format!("{BEGIN}{piece}")).ok().filter(|_| !is_commented_out);
+            let block = block.ok_or_else(|| {
+                format!("the PEM block on line {line} is damaged, incomplete or commented out")
+            })?;
+            blocks.push(Block { line, label: block.tag().into(), der: block.into_contents() });
+        }
+        line += piece.matches('\n').count();
+        let indentation = piece.rsplit(['\n', '\r']).next().unwrap_or_default();
+        is_commented_out = indentation.trim_start().starts_with(['#', '/', ';']);
+    }
+    Ok(blocks)
+}
+
+/// Returns the certificates in a file, which may also contain keys and revocation lists.
+pub(crate) fn certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
+    let mut all = Vec::new();
+    for Block { line, label, der } in read(file)? {
+        let tool = match label.as_str() {
+            "CERTIFICATE" => {
+                all.push(der.into());
+                continue;
+            }
+            // The trust settings in such a block may forbid the use that we would make of it.
+            "TRUSTED CERTIFICATE" | "X509 CERTIFICATE" => "openssl x509",
+            "PKCS7" | "CMS" => "openssl pkcs7 -print_certs",
+            _ => continue,
+        };
+        return Err(format!(
+            "the {label} block on line {line} is not supported; convert it with `{tool}`"
+        ));
+    }
+    Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BLOCK: &str = "-----BEGIN CERTIFICATE-----\nAQID\nBA==\n-----END CERTIFICATE-----\n";
+
+    #[test]
+    fn every_block_is_read_however_the_files_were_joined() {
+        let indented = format!("  {}", BLOCK.replace('\n', "\n  "));
+        let windows = format!("\u{feff}{}", BLOCK.replace('\n', "\r\n"));
+        let described = format!("subject=CN = é\n\n{BLOCK}");
+        let all = [BLOCK, BLOCK.trim_end(), &indented, &windows, &described];
+        for text in all.iter().flat_map(|first| all.map(|second| format!("{first}{second}"))) {
+            assert_eq!(
+                certificates(text.as_bytes()),
+                Ok(vec![vec![1, 2, 3, 4].into(); 2]),
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_block_that_cannot_be_used_is_rejected_with_its_line() {
+        for (second, place) in [
+            (BLOCK.replace("CERTIFICATE", "TRUSTED CERTIFICATE"), "line 5 is not supported"),
+            (BLOCK.replace("AQID", "AQ?D"), "line 5 is damaged"),
+            (BLOCK.replace("-----END CERTIFICATE-----", ""), "line 5 is damaged"),
+            (format!("# {BLOCK}"), "line 5 is damaged"),
+            (BLOCK.replace("-----BEGIN", "—BEGIN"), "ends on line 8"),
+        ] {
+            let why = certificates(format!("{BLOCK}{second}{BLOCK}").as_bytes()).unwrap_err();
+            assert!(why.contains(place), "{second}: {why}");
+        }
+    }
+}

@@ -1,5 +1,9 @@
-# The number of members. Use an odd number: three tolerate one failure, and five tolerate two. Change it with
-# `helm upgrade`, which adds or removes members as needed. Do not use `kubectl scale`.
+# To change a setting of an installed release and keep the others, run:
+#
+#   helm upgrade RELEASE CHART --reset-then-reuse-values --set KEY=VALUE
+
+# The number of members. Use an odd number: three tolerate one failure, and five tolerate two. Change it with an
+# upgrade, which adds or removes members as needed. Do not use `kubectl scale`.
 replicas: 3
 
 image:
@@ -85,7 +89,7 @@ backup:
   recipients: []
   allowPlaintext: false
 
-# Creates the cluster from a backup instead of starting empty. Only used by `helm install`.
+# Creates the cluster from a backup instead of starting empty. Only `helm install` restores, and upgrades ignore this.
 restore:
   # The PersistentVolumeClaim that holds the backup.
   existingClaim: ""

@@ -21,6 +21,14 @@ app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 
+{{/*
+The command that upgrades this release and keeps its values. Without a flag, Helm resets all values as soon as one is
+set. `--reuse-values` would also keep the old chart's defaults, and ignore those of a newer chart.
+*/}}
+{{- define "trimaran.upgradeCommand" -}}
+helm upgrade {{ .Release.Name }} CHART --namespace {{ .Release.Namespace }} --reset-then-reuse-values
+{{- end }}
+
 {{- define "trimaran.scheme" -}}
 {{ ternary "https" "http" .Values.tls.enabled }}
 {{- end }}

@@ -11,6 +11,7 @@ metadata:
   annotations:
     helm.sh/resource-policy: keep
     auth: {{ .Values.auth.enabled | quote }}
+    restore: {{ .Values.restore.file | quote }}
 data:
   TRIMARAN_JOIN: {{ include "trimaran.endpoints" . | quote }}
   {{- /* The first three pods create the cluster, and the others join it. */}}

@@ -49,7 +49,8 @@
 
 {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- if and .Release.IsUpgrade (not $set) (not $bootstraps) }}
-{{- if .Values.restore.file }}
+{{- /* Upgrades inherit `restore` from the installation. The ConfigMap only names the file if the restore succeeded. */}}
+{{- if and .Values.restore.file (not (and $record $hasVolumes (eq (dig "metadata" "annotations" "restore" .Values.restore.file $record) .Values.restore.file))) }}
 {{- fail "a restore needs `helm install`. Uninstall the release, delete its data volumes, and install it again" }}
 {{- else if not $hasVolumes }}
 {{- fail (printf "this upgrade would add the cluster to an existing release. To create an empty cluster, add --set force.bootstrap=%d" .Release.Revision) }}
@@ -76,7 +77,7 @@
 {{- fail (printf "replicas cannot be changed from %d before the cluster has formed. %s" $count $hint) }}
 {{- end }}
 {{- if and (not $set) (lt (int .Values.replicas) $count) }}
-{{- fail (printf "the existing volumes belong to a cluster of %d members. Install with replicas=%d, and then scale down with `helm upgrade`" $count $count) }}
+{{- fail (printf "the existing volumes belong to a cluster of %d members. Install with replicas=%d, and then scale down with:\n\n  %s --set replicas=%d\n" $count $count (include "trimaran.upgradeCommand" .) (int .Values.replicas)) }}
 {{- end }}
 {{- end }}
 

@@ -67,13 +67,15 @@ encryption:
   # Encrypts the volumes with the master key in this Secret, under the key `master.key`.
   existingSecret: ""
 
-# The size limit of each keyspace. If you raise it, raise the memory and the volume size too. See docs/deploy/sizing.md.
+# The size limit of each keyspace. A higher limit needs more memory and larger volumes. See docs/deploy/sizing.md.
 quota: 512MiB
 
 resources:
   requests: {cpu: 250m, memory: 2Gi}
   limits: {memory: 2Gi}
 
+# The volume of each member. An upgrade alone cannot change these settings. It is rejected with the commands that do,
+# which are also under "Grow the volumes" in docs/deploy/kubernetes.md.
 storage:
   size: 4Gi
   # Defaults to the cluster's default class. Every write waits for a sync, so prefer SSDs.

@@ -181,3 +181,10 @@ storageClassName: {{ . | quote }}
 resources:
   requests: {storage: {{ .Values.storage.size | quote }}}
 {{- end }}
+
+{{/* A Kubernetes quantity as a number of bytes. The API server rewrites quantities, for example 1.5Gi as 1536Mi. */}}
+{{- define "trimaran.bytes" -}}
+{{- $units := dict "m" 1e-3 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "Ki" 0x1p10 "Mi" 0x1p20 "Gi" 0x1p30 "Ti" 0x1p40 "Pi" 0x1p50 }}
+{{- $unit := regexFind "[A-Za-z]*$" . }}
+{{- mulf (trimSuffix $unit .) (get $units $unit | default 1) | ceil | int64 }}
+{{- end }}

@@ -1,22 +1,37 @@
 {{/*
-These templates look at the Kubernetes cluster to decide what is safe. Each returns "true" or an empty string. Under
-`helm template`, all lookups are empty, so the release always looks like a first installation.
+These templates look at the Kubernetes cluster to decide what is safe. A condition returns "true" or an empty string.
+Under `helm template`, all lookups are empty, so the release always looks like a first installation.
 */}}
 
-{{/* Whether a data volume of this release exists, possibly from an earlier installation. */}}
-{{- define "trimaran.hasVolumes" -}}
+{{/* The claims of this release's data volumes, possibly from an earlier installation, as a JSON list. */}}
+{{- define "trimaran.claims" -}}
 {{- $pattern := printf "^data-%s-[0-9]+$" (include "trimaran.name" . | regexQuoteMeta) }}
-{{- $found := false }}
+{{- $claims := list }}
 {{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items }}
-{{- $found = or $found (regexMatch $pattern .metadata.name) }}
+{{- if regexMatch $pattern .metadata.name }}{{ $claims = append $claims . }}{{ end }}
 {{- end }}
-{{- if $found }}true{{ end }}
+{{- toJson $claims }}
+{{- end }}
+
+{{- define "trimaran.hasVolumes" -}}
+{{- if include "trimaran.claims" . | fromJsonArray }}true{{ end }}
+{{- end }}
+
+{{/* The names of the members' pods that are ready, as a JSON list. They keep running while the StatefulSet is replaced. */}}
+{{- define "trimaran.readyPods" -}}
+{{- $ready := list }}
+{{- range include "trimaran.claims" . | fromJsonArray }}
+  {{- $name := trimPrefix "data-" .metadata.name }}
+  {{- range dig "status" "conditions" list (lookup "v1" "Pod" $.Release.Namespace $name) }}
+    {{- if and (eq .type "Ready") (eq .status "True") }}{{ $ready = append $ready $name }}{{ end }}
+  {{- end }}
+{{- end }}
+{{- toJson $ready }}
 {{- end }}
 
 {{/* Whether any member is ready, which proves that the cluster exists. */}}
 {{- define "trimaran.isServing" -}}
-{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "trimaran.name" .) }}
-{{- if dig "status" "readyReplicas" 0 $set }}true{{ end }}
+{{- if include "trimaran.readyPods" . | fromJsonArray }}true{{ end }}
 {{- end }}
 
 {{/* Whether this installation creates the cluster from a backup. */}}
@@ -59,9 +74,14 @@ the StatefulSet may have been deleted or scaled by hand.
 {{- end }}
 {{- end }}
 
-{{/* Whether this revision changes the pods of an existing StatefulSet. */}}
+{{/* Whether this upgrade changes the pods. The ConfigMap stands in for a StatefulSet that is being replaced. */}}
 {{- define "trimaran.restarts" -}}
-{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "trimaran.name" .) }}
+{{- $name := include "trimaran.name" . }}
+{{- $previous := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- if and (not $previous) .Release.IsUpgrade (include "trimaran.isServing" .) }}
+{{- $previous = lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-cluster" $name) }}
+{{- end }}
+{{- with $previous }}
 {{- if ne (dig "metadata" "annotations" "checksum/pod" "" .) (include "trimaran.memberPod" $ | sha256sum) }}true{{ end }}
 {{- end }}
 {{- end }}
@@ -72,13 +92,10 @@ last pod regardless of the others, so it could take down a second member.
 */}}
 {{- define "trimaran.unreadyPods" -}}
 {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "trimaran.name" .) }}
-{{- $count := min .Values.replicas (dig "spec" "replicas" 1 $set) }}
+{{- $count := min .Values.replicas (dig "spec" "replicas" .Values.replicas $set) }}
+{{- $ready := include "trimaran.readyPods" . | fromJsonArray }}
 {{- range until (int (sub $count 1)) }}
   {{- $name := printf "%s-%d" (include "trimaran.name" $) . }}
-  {{- $isReady := false }}
-  {{- range dig "status" "conditions" list (lookup "v1" "Pod" $.Release.Namespace $name) }}
-    {{- $isReady = or $isReady (and (eq .type "Ready") (eq .status "True")) }}
-  {{- end }}
-  {{- if not $isReady }} {{ $name }}{{ end }}
+  {{- if not (has $name $ready) }} {{ $name }}{{ end }}
 {{- end }}
 {{- end }}

@@ -11,6 +11,7 @@ metadata:
   annotations:
     helm.sh/resource-policy: keep
     auth: {{ .Values.auth.enabled | quote }}
+    checksum/pod: {{ include "trimaran.memberPod" . | sha256sum }}
     restore: {{ .Values.restore.file | quote }}
 data:
   TRIMARAN_JOIN: {{ include "trimaran.endpoints" . | quote }}

@@ -57,6 +57,33 @@
 {{- end }}
 {{- end }}
 
+{{- /* Kubernetes would reject this too, but only after the hooks have run and other resources have changed. */}}
+{{- with $set }}
+{{- $old := (first .spec.volumeClaimTemplates).spec }}
+{{- $new := $.Values.storage }}
+{{- $bytes := include "trimaran.bytes" $new.size | int64 }}
+{{- $keepsClass := eq ($old.storageClassName | default "") $new.className }}
+{{- if not (and $keepsClass (eq (include "trimaran.bytes" $old.resources.requests.storage | int64) $bytes)) }}
+{{- $kubectl := printf "kubectl --namespace %s" $.Release.Namespace }}
+{{- $smaller := list }}
+{{- range include "trimaran.claims" $ | fromJsonArray }}
+{{- if and $keepsClass (eq .status.phase "Bound") (lt (include "trimaran.bytes" .spec.resources.requests.storage | int64) $bytes) }}
+{{- $smaller = append $smaller .metadata.name }}
+{{- end }}
+{{- end }}
+{{- $effect := "The existing volumes stay as they are. To apply the settings to new volumes" }}
+{{- $commands := list }}
+{{- with $smaller }}
+{{- $effect = "To grow the volumes, which their StorageClass must allow" }}
+{{- $patch := dict "spec" (dict "resources" (dict "requests" (dict "storage" $new.size))) }}
+{{- $commands = list (printf "%s patch pvc %s --patch '%s'" $kubectl (join " " .) (toJson $patch)) }}
+{{- end }}
+{{- $commands = append $commands (printf "%s delete statefulset %s --cascade=orphan" $kubectl $name) }}
+{{- $commands = append $commands (printf "%s --set-string storage.size=%s,storage.className=%s" (include "trimaran.upgradeCommand" $) $new.size $new.className) }}
+{{- fail (printf "storage.size and storage.className cannot be changed in an existing StatefulSet. %s, run these commands with the installed chart as CHART. The pods keep running.\n\n  %s\n" $effect (join "\n  " $commands)) }}
+{{- end }}
+{{- end }}
+
 {{- if and $hasVolumes $record }}
 {{- $hint := "Back up the cluster, and restore it as a new release" }}
 {{- if $bootstraps }}

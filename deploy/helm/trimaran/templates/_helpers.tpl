@@ -120,9 +120,12 @@ The metadata and spec of a pod that runs one command against the cluster as root
   component  the value of the component label
   args       the command's arguments
   claim      optionally, a PersistentVolumeClaim to mount at /backups
+  configMaps optionally, ConfigMaps whose keys `args` can use as $(CHART_KEY); the last one that has a key wins
 */}}
 {{- define "trimaran.commandPod" -}}
-{{- $values := .root.Values -}}
+{{- $values := .root.Values }}
+{{- /* The scale-down hook often has nothing to do, and must not wait for a Secret that the same sync would create. */}}
+{{- $optional := ternary ", optional: true" "" (eq .component "scale-down") -}}
 metadata:
   labels:
     {{- include "trimaran.releaseLabels" .root | nindent 4 }}
@@ -134,6 +137,12 @@ spec:
     - name: trimaran
       {{- include "trimaran.container" .root | nindent 6 }}
       args: {{ toJson .args }}
+      {{- with .configMaps }}
+      envFrom:
+        {{- range . }}
+        - {prefix: CHART_, configMapRef: {name: {{ . }}, optional: true}}
+        {{- end }}
+      {{- end }}
       env:
         - {name: TRIMARAN_ENDPOINTS, value: {{ include "trimaran.endpoints" .root | quote }}}
         {{- if $values.tls.enabled }}
@@ -143,7 +152,7 @@ spec:
         - {name: TRIMARAN_USER, value: root}
         - name: TRIMARAN_PASSWORD
           valueFrom:
-            secretKeyRef: {name: {{ include "trimaran.passwordSecret" .root | quote }}, key: password}
+            secretKeyRef: {name: {{ include "trimaran.passwordSecret" .root | quote }}, key: password{{ $optional }}}
         {{- end }}
       {{- if .claim }}
       # Verifying a backup takes about as much memory as a member needs for the data.
@@ -163,9 +172,7 @@ spec:
   volumes:
     {{- if $values.tls.enabled }}
     - name: tls
-      secret:
-        secretName: {{ include "trimaran.tlsSecret" .root | quote }}
-        items: [{key: ca.crt, path: ca.crt}]
+      secret: {secretName: {{ include "trimaran.tlsSecret" .root | quote }}, items: [{key: ca.crt, path: ca.crt}]{{ $optional }}}
     {{- end }}
     {{- with .claim }}
     - name: backups

@@ -22,6 +22,12 @@ data:
   {{- end }}
   TRIMARAN_INITIAL_CLUSTER: {{ join "," $initial | quote }}
   TRIMARAN_PROTOCOL: {{ .Values.protocol }}
+  {{- /* Every smaller size is listed, to overwrite any `--help` that Helm did not prune when the cluster grew. */}}
+  {{- $members := include "trimaran.members" . | splitList "," }}
+  {{- range untilStep 1 (len $members) 1 }}
+  SCALE_TO_{{ . }}: --keep={{ slice $members 0 . | join "," }}
+  {{- end }}
+  SCALE_TO_{{ len $members }}: --help
 ---
 # This setting is a hook because it has to change before members are removed. Otherwise, a removed member would restart
 # and join again.
@@ -36,9 +42,15 @@ metadata:
     helm.sh/hook-weight: "-1"
 data:
   TRIMARAN_DESIRED_MEMBERS: {{ include "trimaran.members" . | quote }}
+  SCALE_TO_{{ len $members }}: --keep={{ join "," $members }}
 ---
 # Removes the members that are no longer wanted, one at a time, before their pods are deleted. A pod cannot do this when
 # it stops, because it cannot tell scaling from a restart. If a removal is unsafe, the Job fails, and so does the upgrade.
+#
+# Removing members needs a quorum, which a change that repairs the cluster cannot wait for. A rollback or a tool such as
+# Argo CD cannot tell in advance whether the size changes, so the Job finds out when it starts. The image has no shell,
+# so the decision is made by the variable SCALE_TO_N. The first ConfigMap above still describes the previous revision
+# at that point. If that had N members too, it overrides the variable with `--help`, and the command does nothing.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -53,5 +65,6 @@ metadata:
 spec:
   backoffLimit: 1
   template:
-    {{- $args := list "member" "remove" (printf "--keep=%s" (include "trimaran.members" .)) }}
-    {{- include "trimaran.commandPod" (dict "root" . "component" "scale-down" "args" $args) | nindent 4 }}
+    {{- $args := list "member" "remove" (printf "$(CHART_SCALE_TO_%d)" (len $members)) }}
+    {{- $configMaps := list (printf "%s-members" $name) (printf "%s-cluster" $name) }}
+    {{- include "trimaran.commandPod" (dict "root" . "component" "scale-down" "args" $args "configMaps" $configMaps) | nindent 4 }}

@@ -18,7 +18,8 @@ image:
 protocol: raft
 
 # Whether pods with empty volumes may create a new cluster.
-#   auto   Only when the release is first installed, and only if no volumes remain from an earlier one.
+#   auto   Only when the release is installed without existing volumes, or when an upgrade or a reinstall corrects such
+#          an installation. If it is unclear whether a cluster has formed in between, the chart asks you to decide.
 #   never  The pods only join an existing cluster.
 bootstrap: auto
 

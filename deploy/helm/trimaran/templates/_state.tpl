@@ -39,25 +39,59 @@ Under `helm template`, all lookups are empty, so the release always looks like a
 {{- if and .Release.IsInstall .Values.restore.file }}true{{ end }}
 {{- end }}
 
-{{/* Whether the bootstrap signal of an earlier revision is still on, because its Job is waiting for the cluster. */}}
-{{- define "trimaran.isBootstrapPending" -}}
-{{- $signal := lookup "v1" "Service" .Release.Namespace (printf "%s-bootstrap" (include "trimaran.name" .)) }}
-{{- with dig "spec" "selector" "batch.kubernetes.io/job-name" "" $signal }}
-{{- $job := lookup "batch/v1" "Job" $.Release.Namespace . }}
-{{- if and $job (not (dig "status" "conditions" list $job)) }}true{{ end }}
+{{/*
+What became of the previous revision's permission to create a cluster. Empty if it had none, or if its Job is gone.
+  used     The Job saw a healthy cluster.
+  unused   No cluster can have formed on the volumes, either in this attempt or before it.
+  pending  The Job is still waiting. That proves nothing, since a cluster can serve clients before the Job notices.
+  expired  The Job gave up, but the cluster may have formed since.
+
+A cluster only forms if the Job's pod runs, and if all initial members start. So there are two proofs that none has: the
+pod has never started, or an initial member's claim is older than that start and has never been bound.
+*/}}
+{{- define "trimaran.lastBootstrap" -}}
+{{- $name := include "trimaran.name" . }}
+{{- $signal := lookup "v1" "Service" .Release.Namespace (printf "%s-bootstrap" $name) }}
+{{- $jobName := dig "spec" "selector" "batch.kubernetes.io/job-name" "" $signal }}
+{{- with $job := and $jobName (lookup "batch/v1" "Job" .Release.Namespace $jobName) }}
+  {{- if dig "status" "succeeded" 0 $job }}used
+  {{- else if dig "status" "conditions" list $job }}expired
+  {{- else if or (dig "status" "failed" 0 $job) (ne (dig "metadata" "annotations" "volumes" "" $job) "unused") }}pending
+  {{- else }}
+    {{- $isUnused := true }}
+    {{- range (lookup "v1" "Pod" $.Release.Namespace "").items }}
+      {{- if and (eq (dig "metadata" "labels" "batch.kubernetes.io/job-name" "" .) $jobName) (ne .status.phase "Pending") }}
+        {{- $started := dig "state" "running" "startedAt" "" (first (.status.containerStatuses | default (list dict))) }}
+        {{- $isBlocked := false }}
+        {{- range include "trimaran.claims" $ | fromJsonArray }}
+          {{- /* Timestamps are in UTC, so they can be compared as text. */}}
+          {{- if and (regexMatch "-[012]$" .metadata.name) (eq .status.phase "Pending") (le .metadata.creationTimestamp $started) }}
+            {{- $isBlocked = true }}
+          {{- end }}
+        {{- end }}
+        {{- $isUnused = and $isUnused $isBlocked }}
+      {{- end }}
+    {{- end }}
+    {{- ternary "unused" "pending" $isUnused }}
+  {{- end }}
 {{- end }}
 {{- end }}
 
+{{/* Whether no cluster can have formed on the data volumes, if there are any. */}}
+{{- define "trimaran.isBlank" -}}
+{{- if or (not (include "trimaran.hasVolumes" .)) (eq (include "trimaran.lastBootstrap" .) "unused") }}true{{ end }}
+{{- end }}
+
 {{/*
-Whether this revision may create a new, empty cluster. Besides the first installation, that includes an upgrade that
-corrects it while it is still pending, for example by fixing the image name.
+Whether this revision may create a new, empty cluster. An installation needs proof that there has been none. An upgrade
+takes over a permission that is still in force, so that it can correct the installation, for example its image name.
 */}}
 {{- define "trimaran.bootstraps" -}}
 {{- if or (include "trimaran.restores" .) (include "trimaran.isServing" .) }}
 {{- else if eq (int .Values.force.bootstrap) .Release.Revision }}true
 {{- else if eq .Values.bootstrap "never" }}
-{{- else if .Release.IsUpgrade }}{{ include "trimaran.isBootstrapPending" . }}
-{{- else if not (include "trimaran.hasVolumes" .) }}true
+{{- else if .Release.IsInstall }}{{ include "trimaran.isBlank" . }}
+{{- else if has (include "trimaran.lastBootstrap" .) (list "unused" "pending") }}true
 {{- end }}
 {{- end }}
 

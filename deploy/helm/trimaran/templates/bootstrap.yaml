@@ -1,10 +1,12 @@
 {{- $name := printf "%s-bootstrap" (include "trimaran.name" .) }}
 {{- /*
-A Job can be neither modified nor rerun, so each attempt needs a new name. The Service is recreated with every revision,
-which makes its UID unique. Without lookups the name stays the same, so applying the manifests again has no effect.
+A Job can be neither modified nor rerun, so each attempt needs a new name. Without lookups the name stays the same, so
+applying the manifests again has no effect.
 */}}
-{{- $attempt := dig "metadata" "uid" "first" (lookup "v1" "Service" .Release.Namespace $name) | trunc 6 }}
-{{- $job := printf "%s-%s" $name $attempt -}}
+{{- $job := printf "%s-first" $name }}
+{{- if or (lookup "v1" "Service" .Release.Namespace $name) (lookup "batch/v1" "Job" .Release.Namespace $job) }}
+{{- $job = printf "%s-%s" $name (randAlphaNum 6 | lower) }}
+{{- end -}}
 # Pods with empty volumes may only create a cluster while this Service's name resolves. It does so while the bootstrap
 # Job runs, and the Job ends once the cluster is healthy. If all pods later lose their volumes, they wait for an operator
 # instead of serving an empty store.
@@ -34,6 +36,10 @@ metadata:
   name: {{ $job }}
   labels:
     {{- include "trimaran.labels" . | nindent 4 }}
+  annotations:
+    # The Job tells the next installation whether a cluster can have formed on the retained volumes.
+    helm.sh/resource-policy: keep
+    volumes: {{ if include "trimaran.isBlank" . }}unused{{ else }}unknown{{ end }}
 spec:
   # Withdraw the permission eventually, even if the cluster never becomes healthy.
   activeDeadlineSeconds: 3600

@@ -45,7 +45,7 @@ data:
   SCALE_TO_{{ len $members }}: --keep={{ join "," $members }}
 ---
 # Removes the members that are no longer wanted, one at a time, before their pods are deleted. A pod cannot do this when
-# it stops, because it cannot tell scaling from a restart. If a removal is unsafe, the Job fails, and so does the upgrade.
+# it stops, because it cannot tell scaling from a restart. If a removal is unsafe, the Job and the upgrade fail.
 #
 # Removing members needs a quorum, which a change that repairs the cluster cannot wait for. A rollback or a tool such as
 # Argo CD cannot tell in advance whether the size changes, so the Job finds out when it starts. The image has no shell,

@@ -35,6 +35,10 @@
 {{- fail (printf "cannot restore, because volumes named data-%s-N exist. Delete them if an earlier restore failed, or to replace their data with the backup. To keep their data, unset restore" $name) }}
 {{- end }}
 
+{{- if and (eq .Values.bootstrap "auto") (has (include "trimaran.lastBootstrap" .) (list "pending" "expired")) (not (or $bootstraps $restores (include "trimaran.isServing" .))) }}
+{{- fail (printf "the last attempt to create the cluster never saw it healthy, but the volumes data-%s-N may hold or have held data. If the cluster has ever served clients, add --set bootstrap=never to resume it. Otherwise, add --set force.bootstrap=%d to create an empty cluster" $name .Release.Revision) }}
+{{- end }}
+
 {{- if .Values.auth.enabled }}
 {{- $secret := lookup "v1" "Secret" .Release.Namespace (include "trimaran.passwordSecret" .) }}
 {{- if contains "\n" (dig "data" "password" "" $secret | b64dec) }}

@@ -11,11 +11,20 @@ from pathlib import Path
 
 import harness
 from harness import Lab, step
-from helm_checks import kubernetes, release, scenarios
+from helm_checks import kubernetes, reinstall, release, scenarios, settings, sync
 from helm_checks.kubernetes import Kubernetes
 from package_checks import images
 
-PARTS = {"lifecycle": scenarios.lifecycle, "options": scenarios.options, "templates": scenarios.templates}
+PARTS = {
+    "lifecycle": scenarios.lifecycle,
+    "options": scenarios.options,
+    "templates": scenarios.templates,
+    "values": settings.values,
+    "storage": settings.storage,
+    "repair": sync.repair,
+    "failed-install": reinstall.failed_install,
+    "used-volumes": reinstall.used_volumes,
+}
 
 
 def main() -> None:

@@ -299,6 +299,8 @@ class Kubernetes:
             "metadata": {"name": STORAGE_CLASS, "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}},
             "provisioner": "kubernetes.io/no-provisioner",
             "volumeBindingMode": "WaitForFirstConsumer",
+            # This lets a claim request more, although no driver acts on it.
+            "allowVolumeExpansion": True,
         }
         volumes = [self.directory / "volumes" / f"volume-{number}" for number in range(VOLUME_COUNT)]
         for volume in volumes:

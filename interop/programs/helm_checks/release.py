@@ -7,16 +7,20 @@ import ssl
 import urllib.error
 import urllib.request
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
-from harness import ROOT, Failure, check, wait_for
+from harness import ROOT, Failure, check, run, wait_for
 
-from .kubernetes import DOMAIN, Kubernetes
+from .kubernetes import DOMAIN, PROGRAMS, Kubernetes
 
 CHART = ROOT / "deploy" / "helm" / "trimaran"
+GUIDE = ROOT / "docs" / "deploy" / "kubernetes.md"
 NAME = "trimaran"
+KEEP_VALUES = "--reset-then-reuse-values"
 # Five members with the default requests would not fit on a small machine.
 SMALL = ["resources.requests.cpu=10m", "resources.requests.memory=64Mi"]
+OPEN = ["tls.enabled=false", "auth.enabled=false"]
 
 
 def default_image() -> str:
@@ -25,12 +29,26 @@ def default_image() -> str:
     return f"localhost/trimaran:{version}"
 
 
-def rejects(action: Callable[[], object], message: str) -> None:
-    """Checks that `action` fails with an error that contains `message`."""
+def documented(heading: str) -> str:
+    """Returns the first block of commands under a heading of the guide."""
+    found = re.search(rf"^#+ {heading}\n.*?^```sh\n(.*?)^```", GUIDE.read_text(), re.MULTILINE | re.DOTALL)
+    if not found:
+        raise Failure(f"the guide has no commands under {heading!r}")
+    return found[1]
+
+
+def suggested(message: str) -> str:
+    """Returns the indented commands in a message from the chart."""
+    return "\n".join(re.findall(r"^  ((?:helm|kubectl) .*)", message, re.MULTILINE))
+
+
+def rejects(action: Callable[[], object], message: str) -> str:
+    """Checks that `action` fails with an error that contains `message`, and returns the error."""
     try:
         action()
     except Failure as error:
         check(message in str(error), f"expected {message!r}, but the error was: {error}")
+        return str(error)
     else:
         raise Failure(f"expected the error {message!r}, but the command succeeded")
 
@@ -55,7 +73,24 @@ class Release:
         return self.helm("install", NAME, str(CHART), *(f"--set={it}" for it in [*SMALL, *values]))
 
     def upgrade(self, *values: str) -> str:
-        return self.helm("upgrade", NAME, str(CHART), "--reuse-values", *(f"--set={it}" for it in values))
+        return self.helm("upgrade", NAME, str(CHART), KEEP_VALUES, *(f"--set={it}" for it in values))
+
+    def paste(self, commands: str, chart: Path = CHART) -> None:
+        """Runs commands from the guide or from the chart's messages in a shell, as a user of this namespace would."""
+        directory = self.cluster.directory / self.namespace
+        directory.mkdir(exist_ok=True)
+        tools = "".join(f'{it}() {{ {PROGRAMS / it} --namespace={self.namespace} "$@"; }}\n' for it in ("helm", "kubectl"))
+        script = re.sub(r"\bCHART\b|deploy/helm/trimaran", str(chart), commands)
+        run("bash", "-ec", tools + script, env=self.cluster.environment, cwd=directory, input="")
+
+    def get(self, name: str) -> Any:
+        """Returns an object, given as KIND/NAME."""
+        return json.loads(self.kubectl("get", name, "--output=json"))
+
+    def bootstrap_job(self) -> str:
+        """Returns the Job that the bootstrap signal selects, as job/NAME."""
+        (job,) = self.get(f"service/{NAME}-bootstrap")["spec"]["selector"].values()
+        return f"job/{job}"
 
     def uninstall(self) -> None:
         self.helm("uninstall", NAME)

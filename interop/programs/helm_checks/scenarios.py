@@ -11,7 +11,7 @@ from harness import check, encoded, fetch, run, step, wait_for
 from writer import Writer
 
 from .kubernetes import DOMAIN, Kubernetes
-from .release import CHART, NAME, Client, Release, rejects
+from .release import CHART, KEEP_VALUES, NAME, Client, Release, rejects
 
 
 def lifecycle(cluster: Kubernetes) -> None:
@@ -46,7 +46,7 @@ def lifecycle(cluster: Kubernetes) -> None:
         before = release.pods()
         with verified("scale from 3 to 5", 5):
             release.upgrade("replicas=5")
-        with verified("scaling down and restarting are rejected while a member is down", 5), _frozen(release, f"{NAME}-1"):
+        with verified("scaling down and restarting are rejected while a member is down", 5), frozen(release, f"{NAME}-1"):
             release.kubectl("wait", "--for=condition=Ready=false", f"pod/{NAME}-1")
             stale = "force.restart=1"
             rejects(lambda: release.upgrade("podAnnotations.a=b", stale), f"these pods are not ready: {NAME}-1.")
@@ -63,7 +63,7 @@ def lifecycle(cluster: Kubernetes) -> None:
             release.kubectl("patch", "secret", f"{NAME}-root", '--patch={"stringData": {"note": "edited"}}')
             release.helm("rollback", NAME, "1")
             check(release.secret(f"{NAME}-root", "note") == "edited", "the rollback changed the Secret")
-            _check_no_signal(release)
+            check_no_signal(release)
 
         members = release.members()
         with verified("a deleted pod returns as the same member", 3):
@@ -76,7 +76,7 @@ def lifecycle(cluster: Kubernetes) -> None:
             rejects(lambda: release.install("tls.enabled=false"), "tls.enabled cannot be changed")
             rejects(lambda: release.install("auth.enabled=false"), "auth.enabled cannot be turned off")
             release.install()
-            _check_no_signal(release)
+            check_no_signal(release)
         check(release.members() == members, "the members changed")
         with verified("a pod whose volume was deleted replaces its member", 3):
             release.delete_volumes(0)
@@ -84,7 +84,7 @@ def lifecycle(cluster: Kubernetes) -> None:
 
         with step("the CronJob saves a backup"):
             saved = list(writer.acknowledged)
-            backup = _back_up(release)
+            backup = back_up(release)
 
     with step("pods that have all lost their volumes do not create another cluster, even with a stale override"):
         release.delete_volumes(0, 1, 2)
@@ -124,9 +124,9 @@ def _check_other_apis(release: Release, client: Client) -> None:
 
 
 @contextlib.contextmanager
-def _frozen(release: Release, pod: str) -> Iterator[None]:
+def frozen(release: Release, pod: str) -> Iterator[None]:
     """Freezes a pod's container. Unlike a deleted pod, it stays down until its liveness probe gives up on it."""
-    container = release.objects("pods", "member")[pod]["status"]["containerStatuses"][0]["containerID"]
+    container = release.get(f"pod/{pod}")["status"]["containerStatuses"][0]["containerID"]
     task = ["ctr", "--namespace=k8s.io", "tasks"]
     run(*task, "pause", container.removeprefix("containerd://"))
     try:
@@ -135,7 +135,7 @@ def _frozen(release: Release, pod: str) -> Iterator[None]:
         run(*task, "resume", container.removeprefix("containerd://"))
 
 
-def _back_up(release: Release) -> str:
+def back_up(release: Release) -> str:
     """Enables backups, runs the CronJob once, and returns the name of the file."""
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
     claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups"}, "spec": spec}
@@ -147,7 +147,7 @@ def _back_up(release: Release) -> str:
     return max(release.cluster.volume_directory(release.namespace, "backups").glob("*.snap")).name
 
 
-def _check_no_signal(release: Release) -> None:
+def check_no_signal(release: Release) -> None:
     """Checks that the bootstrap signal cannot resolve, whichever pods may exist."""
     service = json.loads(release.kubectl("get", "service", f"{NAME}-bootstrap", "--output=json"))
     check([*service["spec"]["selector"].values()] == [f"{NAME}-bootstrap-off"], "the bootstrap signal is enabled")
@@ -155,7 +155,7 @@ def _check_no_signal(release: Release) -> None:
 
 def _check_waiting(release: Release) -> None:
     """Checks that all three pods are looking for their cluster, and that nothing permits them to create one."""
-    _check_no_signal(release)
+    check_no_signal(release)
     for pod in (f"{NAME}-{number}" for number in range(3)):
         wait_for(f"{pod} to look for the cluster", lambda: "cannot join the cluster yet" in release.kubectl("logs", pod))
         check("starting as an initial member" not in release.kubectl("logs", pod), f"{pod} created a new cluster")
@@ -175,7 +175,7 @@ def options(cluster: Kubernetes) -> None:
         with step("a cluster that was stopped by hand cannot be shrunk, and an upgrade recreates its StatefulSet"):
             release.kubectl("scale", f"statefulset/{NAME}", "--replicas=0")
             wait_for("the pods to stop", lambda: not release.pods(), seconds=120)
-            hooks = release.helm("upgrade", NAME, str(CHART), "--reuse-values", "--set=replicas=1", "--dry-run=server")
+            hooks = release.helm("upgrade", NAME, str(CHART), KEEP_VALUES, "--set=replicas=1", "--dry-run=server")
             check("pre-rollback,pre-upgrade" in hooks, "the upgrade would not remove the members")
             release.kubectl("delete", f"statefulset/{NAME}")
             release.upgrade()
@@ -190,9 +190,10 @@ def options(cluster: Kubernetes) -> None:
     release = Release(cluster, "forced")
     with step("an override creates a cluster of one member, and another replaces its lost CA"):
         release.install("replicas=1", "bootstrap=never")
-        _check_no_signal(release)
+        check_no_signal(release)
         release.upgrade("force.bootstrap=2")
         release.wait_until_healthy(1)
+        release.kubectl("wait", "--for=condition=complete", release.bootstrap_job(), "--timeout=3m")
         release.uninstall()
         release.kubectl("delete", "secret", f"{NAME}-tls")
         rejects(lambda: release.install("replicas=1"), "force.newCA=1")

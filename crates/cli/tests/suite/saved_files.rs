@@ -1,8 +1,9 @@
 //! Tests that files work in the forms in which people save them.
 
+use crate::as_etcd::called;
 use crate::closed::Machine;
 use crate::consul::served;
-use crate::harness::{ports, run, text, wait_until};
+use crate::harness::{output, ports, text, wait_until};
 use std::fs;
 
 #[test]
@@ -26,7 +27,7 @@ fn a_duration_without_a_unit_is_rejected_in_a_consul_file() {
     for (ttl, is_valid) in [("30", false), ("\"30s\"", true)] {
         let service = format!("service {{ name = \"web\" check {{ ttl = {ttl} }} }}");
         fs::write(&file, format!("\u{feff}data_dir = {:?}\n{service}", machine.home)).unwrap();
-        let result = run(&["consul", "validate", text(&file)]);
+        let result = output(called("consul", &machine.home), &["validate", text(&file)]);
         assert_eq!(format!("{result:?}").contains("TTL has no unit"), !is_valid, "{result:?}");
     }
 }

@@ -107,14 +107,18 @@ impl ControlArgs {
         }
     }
 
-    /// Returns the token from `-token` or the token file. If there is none, `Api` falls back to
-    /// `CONSUL_HTTP_TOKEN`.
+    /// Returns the first token that is not empty, in Consul's order: `-token-file`, `-token` and
+    /// `CONSUL_HTTP_TOKEN_FILE`. If there is none, `Api` falls back to `CONSUL_HTTP_TOKEN`.
     fn token(&self) -> Result<Option<String>, Failure> {
-        match (&self.token, or_variable(&self.token_file, "CONSUL_HTTP_TOKEN_FILE")) {
-            (None, Some(path)) => flags::text_file::read(&path)
-                .map(|text| Some(text.trim().to_owned()))
-                .map_err(|why| Failure::io(&format!("read {path}"), &why)),
-            (token, _) => Ok(token.clone()),
+        let read = |path: Option<String>| {
+            let Some(path) = path else { return Ok(None) };
+            let text = flags::text_file::read(&path);
+            let text = text.map_err(|why| Failure::io(&format!("read {path}"), &why))?;
+            Ok(Some(text.trim().to_owned()).filter(|it| !it.is_empty()))
+        };
+        match read(self.token_file.clone())?.or(self.token.clone().filter(|it| !it.is_empty())) {
+            None => read(or_variable(&None, "CONSUL_HTTP_TOKEN_FILE")),
+            given => Ok(given),
         }
     }
 

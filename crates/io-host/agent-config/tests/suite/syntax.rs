@@ -125,3 +125,10 @@ fn malformed_input_loads_or_fails_with_a_line_number() {
         }
     }
 }
+
+#[test]
+fn a_repeated_section_is_ambiguous_in_json() {
+    let text = "{\"service\": {\"check\": {},\n\"check\": {}}}";
+    assert_error(json(text), "a.json:2: this key repeats the one on line 1");
+    assert_eq!(json(r#"{"server": false, "server": false}"#).err(), None);
+}

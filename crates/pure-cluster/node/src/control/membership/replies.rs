@@ -17,7 +17,6 @@ use alloc::collections::BTreeMap;
 use base::{GroupId, NodeId, RequestId, Time};
 use metadata::member::{Presence, Role};
 use metadata::state::Metadata;
-use model::servers::ServerList;
 
 /// The membership changes that are still awaiting a response. Each is an admitted request.
 #[derive(Debug, Default)]
@@ -96,12 +95,13 @@ impl PendingChange {
             let others = metadata.members().shown().into_iter().filter(|it| it.id != me);
             return Some(Response::Members(others.collect()));
         }
-        if let (Some(Halt::Removed), MemberChange::Reconfigure(change)) = (&host.halt, &self.change)
+        if let MemberChange::Reconfigure(change) = &self.change
             && self.is_recorded
             && metadata.members().is_last_to_leave(me)
         {
-            // The caller cannot read the result from a halted node, so it is part of the response.
-            let list = ServerList { is_shrinking: false, ..metadata.server_list() };
+            // The caller cannot read the result from a removed node, so it is part of the response.
+            let mut list = metadata.server_list();
+            list.is_shrinking &= !matches!(host.halt, Some(Halt::Removed));
             if list.has_completed(change) {
                 return Some(Response::Servers(list));
             }

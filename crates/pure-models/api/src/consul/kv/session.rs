@@ -104,15 +104,16 @@ fn checks(fields: &Fields) -> Checked<(Vec<String>, Vec<String>)> {
     Ok((of_node, of_services))
 }
 
-/// Parses the lock delay. Numbers below 1000 are interpreted as seconds.
+/// Parses the lock delay. As in Consul, a value below 1000 is in seconds instead of nanoseconds.
 fn lock_delay(fields: &Fields) -> Checked<Duration> {
     match fields.get("LockDelay") {
-        Json::Null => Ok(LOCK_DELAY),
-        value => value
-            .as_u64()
-            .filter(|it| *it < 1000)
-            .map_or_else(|| fields.duration("LockDelay"), |it| Ok(Duration::from_secs(it))),
+        Json::Null => return Ok(LOCK_DELAY),
+        value if value == "" => return Err(bad("LockDelay must not be empty")),
+        _ => {}
     }
+    let delay = fields.duration("LockDelay")?;
+    let is_short = delay < Duration::from_micros(1);
+    Ok(if is_short { Duration::from_secs(delay.subsec_nanos().into()) } else { delay })
 }
 
 /// Parses a session TTL. Patroni depends on the beginning of the error message.

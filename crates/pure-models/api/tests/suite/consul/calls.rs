@@ -222,3 +222,12 @@ fn a_request_for_other_data_is_never_answered_with_an_empty_or_local_result() {
         assert_eq!(site.call("GET", path, "").status, status, "{path}");
     }
 }
+
+#[test]
+fn a_small_lock_delay_is_in_seconds_however_it_is_written() {
+    let mut site = Site::with_hosts(1);
+    for delay in ["15", "15.0", "1.5e10", "15000000000", "\"15s\""] {
+        let id = site.session(&format!(r#"{{"LockDelay":{delay}}}"#));
+        assert_eq!(site.get(&format!("session/info/{id}"))[0]["LockDelay"], 15_000_000_000_u64);
+    }
+}

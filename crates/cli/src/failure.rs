@@ -1,8 +1,8 @@
 //! Defines the error type for commands, which holds a message and an etcdctl-compatible exit code.
 
-use crate::output::note;
 use client::Cause;
-use std::io::ErrorKind;
+use diagnosis::text::escape_lines;
+use std::io::{ErrorKind, Write, stderr};
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -136,7 +136,7 @@ impl Failure {
     /// Prints the message and returns the exit code.
     pub(crate) fn report(self) -> ExitCode {
         match &self.text {
-            FailureText::Plain(text) => note!("Error: {text}"),
+            FailureText::Plain(text) => drop(writeln!(stderr(), "Error: {}", escape_lines(text))),
             // Help text goes to stdout, and a closed pipe is not an error there.
             FailureText::Clap(error) => drop(error.print()),
             FailureText::Reported => (),

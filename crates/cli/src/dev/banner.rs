@@ -6,7 +6,7 @@ use super::cluster::plan::endpoints;
 use super::cluster::probe::LeaderInfo;
 use super::cluster::state::{ClusterDir, DevMember, DevState};
 use crate::os::process::Condition;
-use diagnosis::size::counted;
+use diagnosis::text::size::counted;
 use std::path::Path;
 use std::time::Duration;
 

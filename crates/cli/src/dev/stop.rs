@@ -6,7 +6,7 @@ use super::cluster::node::DevNode;
 use super::cluster::state::{ClusterDir, DevMember, DevState};
 use crate::failure::Failure;
 use crate::output::write;
-use diagnosis::size::counted;
+use diagnosis::text::size::counted;
 use rustix::process::Signal;
 use std::fs;
 use std::io::{self};

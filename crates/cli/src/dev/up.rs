@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use crate::os::process::Process;
 use crate::output::{note, write};
 use config::ProtocolKind;
-use diagnosis::size::counted;
+use diagnosis::text::size::counted;
 use std::fs::File;
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;

@@ -1,7 +1,7 @@
 //! Reads passwords without echoing them.
 
 use crate::failure::Failure;
-use base::text::TextError;
+use base::codec::text::TextError;
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use std::io::{self, BufRead, Stdin, Write};
 
@@ -16,12 +16,12 @@ pub(crate) fn prompt(question: &str) -> Result<String, Failure> {
     let line = read_line(&stdin);
     let _ = tcsetattr(&stdin, OptionalActions::Flush, &shown);
     let _ = writeln!(io::stderr());
-    decoded(base::text::decode(&line?).map(|it| it.trim_end_matches(['\r', '\n'])))
+    decoded(base::codec::text::decode(&line?).map(|it| it.trim_end_matches(['\r', '\n'])))
 }
 
 /// Reads a password from a file or a pipe on stdin.
 pub(crate) fn read(stdin: &Stdin) -> Result<String, Failure> {
-    decoded(base::text::password(&read_line(stdin)?))
+    decoded(base::codec::text::password(&read_line(stdin)?))
 }
 
 fn read_line(stdin: &Stdin) -> Result<Vec<u8>, Failure> {

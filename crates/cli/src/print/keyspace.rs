@@ -5,7 +5,7 @@ use super::table::Table;
 use client::own::{Held, Keyspace, Partition, Shard};
 use client::{Error, ShardDeletions};
 use diagnosis::cluster_status::{ClusterStatus, DEFAULT};
-use diagnosis::size::{limit, size};
+use diagnosis::text::size::{limit, size};
 use offline::rescue::Chosen;
 use std::cmp::Reverse;
 

@@ -7,7 +7,7 @@ use super::object::Object;
 use bytes::Bytes;
 use client::wire::PutRequest;
 use client_core::KeyOutcome;
-use diagnosis::size::counted;
+use diagnosis::text::size::counted;
 
 /// A summary of the changes that one revision made to a range.
 #[derive(Default)]

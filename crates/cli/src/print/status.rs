@@ -9,9 +9,9 @@ use client::wire::{Member, MemberListResponse};
 use diagnosis::encryption::{self, Stage};
 use diagnosis::health::{ClusterHealth, HealthState, KeyspaceHealth, NodeHealth};
 use diagnosis::memory::LowMemory;
-use diagnosis::size::size;
 use diagnosis::summary::MemberSummary;
 use diagnosis::text::escape;
+use diagnosis::text::size::size;
 use diagnosis::upgrade::{self, FINISH, Upgrade};
 use std::fmt::Write;
 

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use base::text::TextError;
+use base::codec::text::TextError;
 use treatment::{Notices, Treatment};
 
 use crate::error::{Origin, Problem};
@@ -131,7 +131,7 @@ fn read(path: &Path) -> Result<String, Problem> {
     if outcome.map_err(|error| unreadable(path, &error))? > FILE_BYTES_MAX {
         return Err(problem(path, format!("the file is larger than {FILE_BYTES_MAX} bytes")));
     }
-    base::text::decode(&bytes).map(str::to_owned).map_err(|why| match why {
+    base::codec::text::decode(&bytes).map(str::to_owned).map_err(|why| match why {
         TextError::NotUtf8 { line } => Origin::Path(path.into()).at(line).problem("invalid UTF-8"),
         TextError::TrailingBlank => problem(path, why.to_string()),
     })

@@ -414,7 +414,7 @@ impl ServerConfig {
         let Some(path) = &self.root_password else { return Ok(None) };
         let wrong = |why| SecretError::RootPassword { path: path.clone(), why };
         let bytes = std::fs::read(path).map_err(wrong)?;
-        match base::text::password(&bytes).map_err(|why| wrong(io::Error::other(why)))? {
+        match base::codec::text::password(&bytes).map_err(|why| wrong(io::Error::other(why)))? {
             "" => Err(wrong(io::Error::other("the first line is empty"))),
             long if long.len() > PASSWORD_BYTES_MAX => {
                 let why = format!("the password is longer than {PASSWORD_BYTES_MAX} bytes");

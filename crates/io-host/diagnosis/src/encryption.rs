@@ -1,6 +1,6 @@
 //! Summarizes the state of encryption at rest across members.
 
-use crate::size::size;
+use crate::text::size::size;
 use proto::trimaranpb::EncryptionState;
 
 /// The encryption state of a member's data directory, ordered from worst to best.

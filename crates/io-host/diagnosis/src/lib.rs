@@ -12,7 +12,6 @@ pub mod health;
 pub mod memory;
 pub mod plan;
 pub mod rebuild;
-pub mod size;
 pub mod summary;
 pub mod text;
 pub mod upgrade;

@@ -1,7 +1,7 @@
 //! Finds the members whose data is about to outgrow their memory, for `status` and `doctor`.
 
 use crate::health::ClusterHealth;
-use crate::size::size;
+use crate::text::size::size;
 use proto::trimaranpb::DataMemory;
 use std::fmt;
 

@@ -1,6 +1,6 @@
 //! Describes the progress of a rebuild, for the command line and the dashboard.
 
-use crate::size::counted;
+use crate::text::size::counted;
 use proto::trimaranpb::Rebuild;
 use proto::trimaranpb::rebuild::Stage;
 

@@ -176,7 +176,7 @@ fn parse(bytes: &[u8]) -> Option<MasterKeys> {
         Ok(raw) => vec![raw],
         Err(_) if bytes.len() as u64 > BYTES_MAX => return None,
         Err(_) => {
-            let lines = base::text::decode(bytes).ok()?.lines().map(str::trim_ascii);
+            let lines = base::codec::text::decode(bytes).ok()?.lines().map(str::trim_ascii);
             lines.filter(|it| !it.is_empty()).map(from_hex).collect::<Option<_>>()?
         }
     };

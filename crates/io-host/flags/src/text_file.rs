@@ -16,10 +16,10 @@ pub(crate) fn read_bytes(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Returns a file's text. See [`base::text`].
+/// Returns a file's text. See [`base::codec::text`].
 ///
 /// # Errors
 /// Fails if the file cannot be read, is too large, or is not valid UTF-8.
 pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
-    base::text::decode(&read_bytes(path)?).map(str::to_owned).map_err(io::Error::other)
+    base::codec::text::decode(&read_bytes(path)?).map(str::to_owned).map_err(io::Error::other)
 }

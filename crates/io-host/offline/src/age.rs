@@ -3,7 +3,7 @@
 
 use super::reading::{Backup, BackupFault, fault, unfit};
 use ::age::armor::ArmoredReader;
-use ::age::cli_common::{StdinGuard, read_identities, read_recipients};
+use ::age::cli_common::{ReadError, StdinGuard, read_identities, read_recipients};
 use ::age::stream::StreamWriter;
 use ::age::{Decryptor, Encryptor};
 use std::fs::File;
@@ -45,10 +45,25 @@ pub(super) fn open(path: &Path, identity: Option<&Path>) -> Result<Box<dyn Read>
     }
     let files = vec![identity.to_string_lossy().into_owned()];
     let keys = read_identities(files, None, &mut StdinGuard::new(false))
-        .map_err(|why| unfit(identity, why))?;
+        .map_err(|why| unfit(identity, describe(&why, [identity])))?;
     let plain = Decryptor::new_buffered(ArmoredReader::new(file))
         .and_then(|it| it.decrypt(keys.iter().map(AsRef::as_ref)));
     Ok(Box::new(plain.map_err(|why| unfit(path, format!("cannot decrypt the backup: {why}")))?))
+}
+
+/// Describes why the library could not read keys, which may be in one of `files`.
+fn describe<'a>(why: &ReadError, files: impl IntoIterator<Item = &'a Path>) -> String {
+    let has_mark = |path: &Path| {
+        let mut start = [0; 3];
+        let read = File::open(path).and_then(|file| file.read_exact_at(&mut start, 0));
+        read.is_ok() && base::codec::text::without_mark(&start).is_empty()
+    };
+    if files.into_iter().any(has_mark) {
+        return "the file starts with a byte order mark, which age does not allow; remove it"
+            .into();
+    }
+    // The library puts bidirectional isolates around the arguments of a message.
+    why.to_string().replace(['\u{2068}', '\u{2069}'], "")
 }
 
 /// Creates an encryptor for public keys, or for files that list them.
@@ -60,8 +75,10 @@ fn encryptor(recipients: &[String]) -> io::Result<Encryptor> {
         ));
     }
     let (files, keys) = recipients.iter().cloned().partition(|it| Path::new(it).is_file());
+    let invalid =
+        |why| format!("--encrypt-to: {}", describe(&why, recipients.iter().map(Path::new)));
     let recipients = read_recipients(keys, files, Vec::new(), None, &mut StdinGuard::new(false))
-        .map_err(|why| io::Error::other(format!("--encrypt-to: {why}")))?;
+        .map_err(|why| io::Error::other(invalid(why)))?;
     Encryptor::with_recipients(recipients.iter().map(|it| it.as_ref() as _))
         .map_err(|why| io::Error::other(format!("--encrypt-to: {why}")))
 }

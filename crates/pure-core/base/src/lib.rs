@@ -19,7 +19,6 @@ pub mod limits;
 pub mod memory;
 pub mod mutant;
 pub mod prng;
-pub mod text;
 pub mod time;
 
 pub use id::{

@@ -43,7 +43,8 @@ pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
             let is_print = next.text == "!" && PRINTS.contains(&token.text.as_str());
             let reason = match token.text.as_str() {
                 "std" if pure => "pure crates must not use clocks, sockets, disks or threads",
-                "f32" | "f64" if pure => {
+                // That crate only parses numbers, which gives the same result everywhere.
+                "f32" | "f64" if pure && source.crate_name != "syntax" => {
                     "floating-point results can vary between machines, which breaks \
                      deterministic simulation"
                 }

@@ -1,7 +1,6 @@
 //! Removes a member permanently. If the member holds shards, it is drained first, which can take a
 //! while.
 
-use super::member::activate_command;
 use super::settle::{POLL_INTERVAL, Progress, settle, shards_left};
 use super::shards::{cluster_status, require_space};
 use super::status::collect_facts;
@@ -14,6 +13,7 @@ use client::wire::{Member, MemberListRequest, MemberListResponse, MemberRemoveRe
 use client::{Cause, Error};
 use diagnosis::health::StatusError;
 use diagnosis::plan::capacity::shortfall_of_drain;
+use diagnosis::text::{escape, quote};
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::sleep;
 
@@ -213,4 +213,12 @@ async fn report_obstacles(context: &ClientContext, reported: &mut BTreeSet<u64>)
             note!("still waiting; {}: {}\n  try: trimaran doctor", node.name(), errors.join("; "));
         }
     }
+}
+
+/// Returns the command that returns a member to service. It uses the ID if the name cannot be
+/// printed as it is, or would be parsed as a flag.
+pub(super) fn activate_command(name: &str, id: u64) -> String {
+    let is_usable = escape(name) == name && !name.starts_with('-');
+    let argument = if is_usable { quote(name) } else { format!("{id:x}") };
+    format!("trimaran member activate {argument}")
 }

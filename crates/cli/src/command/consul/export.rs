@@ -42,9 +42,14 @@ impl TryFrom<Map<String, Value>> for Pair {
                 return Err(format!("key {key:?} has a {name}, which Trimaran does not support"));
             }
         }
-        let value = base64(fields.remove("value").unwrap_or_default());
-        let value = value.map_err(|why| why.to_string())?;
-        Ok(Self { key, flags: take(&mut fields, "flags")?, value })
+        let flags = take(&mut fields, "flags")?;
+        let value = fields.remove("value");
+        // A misspelt field must not empty a key.
+        if value.is_none() && fields.iter().any(|(name, it)| it.is_string() && name != "session") {
+            return Err(format!("key {key:?} has no value, but an unknown field"));
+        }
+        let value = base64(value.unwrap_or_default()).map_err(|why| why.to_string())?;
+        Ok(Self { key, flags, value })
     }
 }
 
@@ -65,7 +70,7 @@ pub(super) fn is_export(path: &Path) -> bool {
     let mut start = Vec::new();
     let read = File::open(path).and_then(|file| file.take(SNIFF_BYTES).read_to_end(&mut start));
     // An export in UTF-16 is included, so that it is rejected with the right reason.
-    let is_array = base::text::without_mark(&start).trim_ascii_start().starts_with(b"[");
+    let is_array = base::codec::text::without_mark(&start).trim_ascii_start().starts_with(b"[");
     read.is_ok() && (is_array || start.starts_with(b"\xff\xfe[\0"))
 }
 
@@ -86,7 +91,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<Pair>, Failure> {
 }
 
 fn parse(file: &[u8]) -> Result<Vec<Pair>, String> {
-    let text = base::text::decode(file).map_err(|why| why.to_string())?;
+    let text = base::codec::text::decode(file).map_err(|why| why.to_string())?;
     let mut pairs: Vec<Pair> = serde_json::from_str(text).map_err(|why| why.to_string())?;
     pairs.sort_by(|one, other| one.key.cmp(&other.key));
     if let Some([repeated, _]) = pairs.array_windows().find(|[one, next]| one.key == next.key) {
@@ -120,6 +125,7 @@ mod tests {
         for (text, part) in [
             (r#"[{"key":"a","value":""}"#, "EOF"),
             (r#"[{"key":"a","flags":1,"Flags":2}]"#, "twice"),
+            (r#"[{"key":"a","val":"AA=="}]"#, "no value"),
             (r#"[{"key":"a","value":"?"}]"#, "not base64"),
             (r#"[{"key":"a","value":"","flags":18446744073709551616}]"#, "expected u64"),
             (r#"[{"key":"","value":""}]"#, "is empty"),

@@ -8,7 +8,7 @@ use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::output::{note, write};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use diagnosis::size::counted;
+use diagnosis::text::size::counted;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::path::Path;

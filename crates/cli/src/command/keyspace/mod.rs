@@ -22,7 +22,7 @@ use client::own::{
 use diagnosis::cluster_status::ClusterStatus;
 use diagnosis::plan::capacity::{shortfall_of_drain, shortfall_of_move};
 use diagnosis::plan::rebalance;
-use diagnosis::size::{counted, limit};
+use diagnosis::text::size::{counted, limit};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 

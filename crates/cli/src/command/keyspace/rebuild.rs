@@ -17,7 +17,7 @@ use client::own::{
 use client::{Call, Error, through_outage};
 use diagnosis::cluster_status::{ClusterStatus, STAGING};
 use diagnosis::health::lock_delay;
-use diagnosis::size::{counted, span};
+use diagnosis::text::size::{counted, span};
 use offline::upload::{SavedKeyspace, UploadScope, UploadSurvey};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;

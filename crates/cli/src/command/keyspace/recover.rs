@@ -20,7 +20,7 @@ use diagnosis::plan::recovery::{
     SavedCopy, choose_source, is_unreported_holder, member_with_unread_log, members_under_repair,
     newer_unusable_survivor, unsettled_shard,
 };
-use diagnosis::size::{counted, size};
+use diagnosis::text::size::{counted, size};
 use offline::upload::{SavedKeyspace, ShardSubset, UploadScope};
 use std::collections::BTreeSet;
 

@@ -14,7 +14,7 @@ use base::limits::GROUPS_MAX;
 use client::own::{CreateKeyspaceRequest, Keyspace, RebuildPlan, UpgradeStatusRequest};
 use client::wire::RangeRequest;
 use diagnosis::cluster_status::{ClusterStatus, STAGING};
-use diagnosis::size::{counted, limit, size};
+use diagnosis::text::size::{counted, limit, size};
 
 /// The cluster version from which etcd keyspaces are copied while writes continue.
 const ONLINE_SINCE_VERSION: u32 = 3;

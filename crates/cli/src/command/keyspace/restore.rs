@@ -15,7 +15,7 @@ use client::own::rebuild_plan::Kind;
 use client::own::{Exposure, Keyspace, Rebuild, RebuildPlan, UpgradeStatusRequest};
 use client::wire::AuthStatusRequest;
 use diagnosis::cluster_status::ClusterStatus;
-use diagnosis::size::counted;
+use diagnosis::text::size::counted;
 use offline::RevisionBump;
 use offline::upload::{PastShard, SavedKeyspace, UploadScope, UploadSurvey};
 use std::path::Path;

@@ -11,7 +11,7 @@ use crate::output::{note, write};
 use crate::{print, server as node};
 use config::{ServerConfig, ServerFile, ZOOKEEPER_KEYSPACE};
 use data_dir::has_node;
-use diagnosis::size::{counted, size};
+use diagnosis::text::size::{counted, size};
 use offline::RevisionBump;
 use offline::backup::{self, Backup, Restored, Selection, Stage};
 use std::path::Path;

@@ -8,7 +8,7 @@ use crate::failure::Failure;
 use crate::output::note;
 use client::{Client, Snapshot};
 use client_core::{CopyAttempt, CopySearch};
-use diagnosis::size::size;
+use diagnosis::text::size::size;
 use flags::Program;
 use offline::backup::{self, Backup, DEFAULT, DIRECTORY, Head, ShardOf};
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
 //! Describes, for each keyspace, what a recovery keeps, what it may lose, and what may never have been committed.
 
-use diagnosis::size::counted;
+use diagnosis::text::size::counted;
 use offline::rescue::{Chosen, CopySummary, LostValues, RescuePlan, Survivor};
 
 /// Returns the lines to print after the shard table.

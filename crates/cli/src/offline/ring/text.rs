@@ -1,7 +1,7 @@
 //! Formats a placement plan as text, showing each node's load and the replica moves.
 
 use super::change::{NodeLoad, RingChange, RingMember, load};
-use diagnosis::size::counted;
+use diagnosis::text::size::counted;
 use placement::map::slot;
 use placement::place::{Excess, Placed};
 use placement::plan::Plan;

@@ -8,7 +8,7 @@ use crate::print::table::Table;
 use client::wire::{
     AlarmResponse, HashKvResponse, Member, MemberListResponse, ResponseHeader, StatusResponse,
 };
-use diagnosis::size::size;
+use diagnosis::text::size::size;
 use prost::Message;
 use std::time::Duration;
 

@@ -5,7 +5,7 @@ use super::fields;
 use crate::print::format::{Format, Lines};
 use crate::print::object::Object;
 use crate::print::table::Table;
-use diagnosis::size::{counted, size};
+use diagnosis::text::size::{counted, size};
 use offline::backup::{Backup, BackupPart};
 
 /// The note shown for a partial backup.

@@ -128,6 +128,19 @@ fn enable_shop(machine: &Machine) -> [String; 2] {
     ["root", "shop"].map(|it| login_token(machine, it))
 }
 
+/// The agent would remove these services again, and with them the checks of `bank`'s session.
+fn assert_cannot_reassign_checks(port: u16, root: &str, shop: &str) {
+    let node = consul(port, root, "GET /v1/agent/self", "").json()["Config"]["NodeName"].clone();
+    for rows in [
+        r#""Service":{"Service":"ghost"},"Check":{"CheckID":"serfHealth","Name":"x","Status":"passing","ServiceID":"ghost"}"#,
+        r#""Service":{"ID":"bank","Service":"renamed"}"#,
+    ] {
+        let body =
+            format!(r#"{{"Node":{node},"Address":"127.0.0.1","SkipNodeUpdate":true,{rows}}}"#);
+        assert_eq!(consul(port, shop, "PUT /v1/catalog/register", &body).status, 403, "{rows}");
+    }
+}
+
 #[test]
 fn a_user_cannot_borrow_the_permissions_of_an_agent() {
     let machine = Machine::new("defaults-agents");
@@ -160,21 +173,7 @@ fn a_user_cannot_borrow_the_permissions_of_an_agent() {
         let alias =
             r#"{"Name":"mirror","ServiceID":"bank","AliasService":"db","Status":"passing"}"#;
         assert_eq!(status(&root, "check/register", alias), 200);
-        // The agent would remove these services again, and with them the session's check.
-        let node =
-            consul(port, &root, "GET /v1/agent/self", "").json()["Config"]["NodeName"].clone();
-        for rows in [
-            r#""Service":{"Service":"ghost"},"Check":{"CheckID":"serfHealth","Name":"x","Status":"passing","ServiceID":"ghost"}"#,
-            r#""Service":{"ID":"bank","Service":"renamed"}"#,
-        ] {
-            let body =
-                format!(r#"{{"Node":{node},"Address":"127.0.0.1","SkipNodeUpdate":true,{rows}}}"#);
-            assert_eq!(
-                consul(port, &shop, "PUT /v1/catalog/register", &body).status,
-                403,
-                "{rows}"
-            );
-        }
+        assert_cannot_reassign_checks(port, &root, &shop);
         for (path, body) in [
             ("check/fail/service:bank", ""),
             ("check/update/service:bank", r#"{"Status":"critical"}"#),

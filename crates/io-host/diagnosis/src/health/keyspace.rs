@@ -3,7 +3,7 @@
 use super::node::{NodeHealth, leader};
 use super::tolerance::Tolerance;
 use crate::cluster_status::{ClusterStatus, DEFAULT, METADATA, STAGING};
-use crate::size::span;
+use crate::text::size::span;
 use base::{NodeId, mutant};
 use placement::tolerance::Group;
 use proto::trimaranpb::{Held, Keyspace, Shard};

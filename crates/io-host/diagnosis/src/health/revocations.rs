@@ -1,7 +1,7 @@
 //! Compares the certificate revocation lists that the members have loaded.
 
 use crate::cluster_status::ClusterStatus;
-use crate::size::counted;
+use crate::text::size::counted;
 use proto::trimaranpb::{Exposure, Revocations};
 
 /// The suggested fix for [`mismatches`].

@@ -17,19 +17,30 @@ pub(crate) struct Block {
 /// between them.
 pub(crate) fn read(file: &[u8]) -> Result<Vec<Block>, String> {
     // Tools describe each block in front of it, in whatever encoding the names have.
-    let text = String::from_utf8_lossy(base::text::without_mark(file));
+    let text = String::from_utf8_lossy(base::codec::text::without_mark(file));
+    if let Some(at) = text.lines().position(|it| it.contains('\0')) {
+        return Err(format!(
+            "line {} is not PEM text; save UTF-16 as ASCII, or convert DER with `openssl x509 -in \
+             FILE` or `openssl pkey -inform DER`, and PKCS #12 with `openssl pkcs12`",
+            at + 1
+        ));
+    }
     let mut blocks = Vec::new();
     let mut line = 1;
     let mut is_commented_out = false;
     for (number, piece) in text.split(BEGIN).enumerate() {
         // The text before the first block has no end, and any other piece has exactly one.
         let is_block = number > 0;
-        if let Some((at, _)) = piece.match_indices("--END ").nth(is_block.into()) {
+        if let Some((at, _)) = piece.match_indices("-----END ").nth(is_block.into()) {
             let line = line + piece.split_at(at).0.matches('\n').count();
             return Err(format!("the PEM block that ends on line {line} has no valid BEGIN line"));
         }
         if is_block {
-            let block = pem::parse(format!("{BEGIN}{piece}")).ok().filter(|_| !is_commented_out);
+            // A blank line only has a meaning after headers, which only encrypted keys have.
+            let has_headers = piece.contains("Proc-Type:");
+            let lines = piece.lines().filter(|it| has_headers || !it.trim().is_empty());
+            let block = pem::parse(format!("{BEGIN}{}", Vec::from_iter(lines).join("\n")));
+            let block = block.ok().filter(|_| !is_commented_out);
             let block = block.ok_or_else(|| {
                 format!("the PEM block on line {line} is damaged, incomplete or commented out")
             })?;
@@ -74,7 +85,8 @@ mod tests {
         let indented = format!("  {}", BLOCK.replace('\n', "\n  "));
         let windows = format!("\u{feff}{}", BLOCK.replace('\n', "\r\n"));
         let described = format!("subject=CN = é\n\n{BLOCK}");
-        let all = [BLOCK, BLOCK.trim_end(), &indented, &windows, &described];
+        let spaced = BLOCK.replace('\n', "\n\n");
+        let all = [BLOCK, BLOCK.trim_end(), &indented, &windows, &described, &spaced];
         for text in all.iter().flat_map(|first| all.map(|second| format!("{first}{second}"))) {
             assert_eq!(
                 certificates(text.as_bytes()),
@@ -90,6 +102,7 @@ mod tests {
             (BLOCK.replace("CERTIFICATE", "TRUSTED CERTIFICATE"), "line 5 is not supported"),
             (BLOCK.replace("AQID", "AQ?D"), "line 5 is damaged"),
             (BLOCK.replace("-----END CERTIFICATE-----", ""), "line 5 is damaged"),
+            (BLOCK.chars().flat_map(|it| [it, '\0']).collect(), "line 5 is not PEM text"),
             (format!("# {BLOCK}"), "line 5 is damaged"),
             (BLOCK.replace("-----BEGIN", "—BEGIN"), "ends on line 8"),
         ] {

@@ -30,7 +30,8 @@ impl Password {
             Self::File(path) => {
                 let bytes =
                     fs::read(path).map_err(|why| Error::Read { path: path.clone(), why })?;
-                let text = base::text::decode(&bytes).map_err(|why| Error::content(path, why))?;
+                let text =
+                    base::codec::text::decode(&bytes).map_err(|why| Error::content(path, why))?;
                 Ok(text.trim_end_matches(['\r', '\n']).to_owned())
             }
         }

@@ -8,6 +8,7 @@
 mod buffer;
 mod format;
 mod table;
+pub mod text;
 mod value;
 
 pub use buffer::{CodecError, Reader, Writer};

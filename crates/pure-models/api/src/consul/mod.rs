@@ -16,7 +16,6 @@ mod format;
 mod input;
 mod kv;
 mod reply;
-mod unsupported;
 
 pub use self::agent::permits::{PermitCheck, Permits};
 pub use self::agent::registration::{FileRegistration, Source};
@@ -234,7 +233,7 @@ fn dispatch<T>(
             let location = format!("{PREFIX}kv/?{query}");
             return Err(Reply::error(301, "Moved Permanently").with_header("location", location));
         }
-        return Err(match unsupported::feature(&path) {
+        return Err(match call::unsupported::feature(&path) {
             _ if !allowed.is_empty() => Reply::error(405, format!("method {method} not allowed"))
                 .with_header("allow", allowed.join(",")),
             Some(what) => not_supported(what),

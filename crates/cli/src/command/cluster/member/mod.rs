@@ -19,7 +19,7 @@ use client::wire::{
     Member, MemberAddRequest, MemberListRequest, MemberListResponse, MemberPromoteRequest,
     MemberUpdateRequest,
 };
-use diagnosis::text::{escape, quote};
+use diagnosis::text::escape;
 
 pub(crate) async fn run(command: &MemberCommand, context: &ClientContext) -> Result<(), Failure> {
     match command {
@@ -178,14 +178,6 @@ pub(crate) fn find(word: &str, known: &[Member]) -> Result<u64, Failure> {
         let names = escape(&names.collect::<Vec<_>>().join(", "));
         Failure::arguments(format!("member {word:?} does not exist; the members are {names}"))
     })
-}
-
-/// Returns the command that returns a member to service. It uses the ID if the name cannot be
-/// printed as it is, or would be parsed as a flag.
-pub(crate) fn activate_command(name: &str, id: u64) -> String {
-    let is_usable = escape(name) == name && !name.starts_with('-');
-    let argument = if is_usable { quote(name) } else { format!("{id:x}") };
-    format!("trimaran member activate {argument}")
 }
 
 #[cfg(test)]

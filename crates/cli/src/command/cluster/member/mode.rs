@@ -3,8 +3,9 @@
 //! The metadata stores the mode as two flags, offline and drained. These commands ensure that at
 //! most one of them is set.
 
-use super::{activate_command, find};
+use super::find;
 use crate::command::cluster::removal::BlockerNote;
+use crate::command::cluster::removal::activate_command;
 use crate::command::cluster::settle::{POLL_INTERVAL, Progress, settle, shards_left};
 use crate::command::cluster::shards::{cluster_status, require_space};
 use crate::command::cluster::status::collect_facts;

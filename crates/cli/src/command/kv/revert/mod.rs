@@ -15,7 +15,7 @@ use crate::print::Printer;
 use crate::print::revert::RevertCounts;
 use client::Client;
 use client_core::Mistake;
-use diagnosis::size::counted;
+use diagnosis::text::size::counted;
 use history::read_failure;
 use scan::{RangeAt, RangeScan};
 use std::time::{Duration, Instant};

@@ -71,7 +71,7 @@ fn lines(from: &mut impl BufRead) -> Result<Vec<String>, Failure> {
     loop {
         let mut bytes = Vec::new();
         from.read_until(b'\n', &mut bytes).map_err(|error| Failure::io("read stdin", &error))?;
-        let line = base::text::decode(&bytes).map_err(|_| {
+        let line = base::codec::text::decode(&bytes).map_err(|_| {
             Failure::input(r#"a line is not valid UTF-8; write other bytes like "\xff""#)
         })?;
         match line.strip_suffix('\n').map(str::trim) {

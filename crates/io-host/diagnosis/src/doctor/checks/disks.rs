@@ -2,7 +2,7 @@
 
 use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Found, Severity};
-use crate::size::size;
+use crate::text::size::size;
 
 /// Syncs slower than this noticeably delay writes, and can disrupt elections if they are frequent.
 pub(super) const SLOW_SECONDS: f64 = 0.032;

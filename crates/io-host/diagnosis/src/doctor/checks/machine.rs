@@ -2,7 +2,7 @@
 
 use super::disks::{SLOW_SECONDS, STALLING_SECONDS};
 use crate::doctor::finding::{Finding, Found, Severity};
-use crate::size::size;
+use crate::text::size::size;
 use base::memory::MemoryShares;
 use placement::sizing::DataSize;
 use std::time::Duration;

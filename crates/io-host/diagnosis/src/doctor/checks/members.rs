@@ -4,8 +4,8 @@ use crate::cluster_status::{Liveness, STAGING};
 use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Finding, Found, Severity};
 use crate::health::{HealthState, INCOMPLETE_HINT, NodeHealth, SPLIT_HINT};
-use crate::size::counted;
 use crate::text::quote;
+use crate::text::size::counted;
 use proto::cause::condition::{MemberCondition, StatusError};
 use std::collections::BTreeMap;
 

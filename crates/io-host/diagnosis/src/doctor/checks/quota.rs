@@ -4,7 +4,7 @@ use crate::cluster_status::{ClusterStatus, DEFAULT};
 use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Finding, Found, Severity};
 use crate::memory::LowMemory;
-use crate::size::size;
+use crate::text::size::size;
 use base::memory::MemoryShares;
 use proto::cause::condition::MemberCondition;
 use proto::trimaranpb::{Held, Keyspace};

@@ -3,7 +3,7 @@
 use crate::doctor::facts::{ClusterFacts, host};
 use crate::doctor::finding::{Finding, Found, Severity};
 use crate::health::{KeyspaceHealth, NodeHealth, lock_delay};
-use crate::size::counted;
+use crate::text::size::counted;
 use placement::risk::{KeyspaceId, Layout, Risk};
 use proto::trimaranpb::{Keyspace, Rebuild, Shard, rebuild::Stage};
 use std::collections::BTreeSet;

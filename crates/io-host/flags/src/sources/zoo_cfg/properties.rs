@@ -3,7 +3,7 @@
 use super::table;
 use encoding_rs::UTF_8;
 use encoding_rs::mem::decode_latin1;
-use java_properties::{Line, LineContent, PropertiesIter};
+use java_properties::{LineContent, PropertiesIter};
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -57,19 +57,28 @@ pub(super) fn parse(file: &[u8]) -> Result<Keys, String> {
         return Err("the file contains null bytes, as UTF-16 does; save it as ASCII".into());
     }
     // The parser drops a last line that is continued.
-    let text = format!("{}\n\n", decode_latin1(base::text::without_mark(file)));
+    let text = format!("{}\n\n", decode_latin1(base::codec::text::without_mark(file)));
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let lines = Vec::from_iter(text.lines());
     let mut keys = Keys::new();
     for line in PropertiesIter::new_with_encoding(text.as_bytes(), UTF_8) {
-        match line.map(Line::consume_content) {
-            Ok(LineContent::KVPair(key, value)) => {
+        match line.map(|it| (it.line_number(), it.consume_content())) {
+            // No setting has such a key. Ignoring it could leave out a required login.
+            Ok((number, LineContent::KVPair(key, _)))
+                if !key.is_ascii() || key.starts_with(['#', '!']) =>
+            {
+                return Err(format!(
+                    "line {number} is neither a setting nor a comment; look for a no-break space, a \
+                     byte order mark or a lone backslash at its start"
+                ));
+            }
+            Ok((_, LineContent::KVPair(key, value))) => {
                 let trim = |it| str::trim_matches(it, |letter| letter <= ' ');
                 let bare = trim(&key).trim_start_matches("zookeeper.");
                 let key = if table::matches(NEVER_PREFIXED, bare) { trim(&key) } else { bare };
                 keys.extend((!key.is_empty()).then(|| (key.into(), trim(&value).into())));
             }
-            Ok(LineContent::Comment(_)) => {}
+            Ok((_, LineContent::Comment(_))) => {}
             Err(why) => {
                 // Unlike Java, the parser also decodes the escape sequences in comments.
                 let line = why.line_number().and_then(|it| lines.get(it - 1));

@@ -184,6 +184,14 @@ fn lines_are_read_as_by_java() {
     }
 }
 
+#[test]
+fn a_line_that_only_looks_like_a_setting_is_rejected() {
+    for line in ["\u{a0}b=1", "b\u{3000}=1", "\u{feff}b=1", "\\\n# x\\\nb=1"] {
+        let why = properties::parse(format!("a=1\n{line}").as_bytes()).unwrap_err();
+        assert!(why.starts_with("line 2 "), "{line:?}: {why}");
+    }
+}
+
 /// Generates files from known settings, with every kind of separator, comment and line break.
 #[test]
 fn the_layout_of_a_file_does_not_change_its_settings() {

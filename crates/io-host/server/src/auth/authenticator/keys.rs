@@ -122,7 +122,7 @@ fn private_key(algorithm: Algorithm, pem: &[u8]) -> Option<EncodingKey> {
     };
     // `openssl ecparam -genkey` writes a parameters block followed by a SEC 1 key, but the JWT
     // library only reads PKCS #8.
-    let der = PrivateKeyDer::from_pem_slice(base::text::without_mark(pem)).ok()?;
+    let der = PrivateKeyDer::from_pem_slice(base::codec::text::without_mark(pem)).ok()?;
     let pair = EcdsaKeyPair::from_private_key_der(curve, der.secret_der()).ok()?;
     Some(EncodingKey::from_ec_der(pair.to_pkcs8v1().ok()?.as_ref()))
 }

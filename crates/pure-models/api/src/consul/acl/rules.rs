@@ -34,7 +34,7 @@ const NO_POLICY: &str = "the block has no policy";
 
 /// Parses the rules of a policy, or returns a description of the error.
 pub(super) fn parse(text: &str) -> Result<Vec<Rule>, String> {
-    let text = base::text::decode(text.as_bytes()).unwrap_or(text);
+    let text = base::codec::text::decode(text.as_bytes()).unwrap_or(text);
     let root = match syntax::is_json(text) {
         true => syntax::parse_json(StrRead::new(text), &Cell::new(1)),
         false => syntax::parse_hcl(text),

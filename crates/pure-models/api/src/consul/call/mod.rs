@@ -10,6 +10,7 @@ pub(super) mod evaluation;
 pub(super) mod exchange;
 pub(super) mod tokenless;
 pub(super) mod tokens;
+pub(super) mod unsupported;
 
 use super::reply::Reply;
 use alloc::boxed::Box;

@@ -102,8 +102,8 @@ pub(in crate::consul) fn metrics(request: &Request) -> Checked<Local> {
     let is_text = request.params.get("format") == Some("prometheus");
     let seconds = (request.context.wall_ms / 1000).cast_signed();
     let now = OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH);
-    let [hour, minute, second] = [now.hour(), now.minute(), now.second()];
-    let timestamp = format!("{} {hour:02}:{minute:02}:{second:02} +0000 UTC", now.date());
+    let time = format!("{:02}:{:02}:{:02}", now.hour(), now.minute(), now.second());
+    let timestamp = format!("{} {time} +0000 UTC", now.date());
     Ok(Local::Metrics(Box::new(move |own| {
         let gauges = gauges(own).into_iter();
         if is_text {

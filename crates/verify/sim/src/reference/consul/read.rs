@@ -59,16 +59,14 @@ impl ConsulModel {
                 caller.must_read(*resource, name).map(|()| Vec::new())?
             }
             Read::SessionToRenew(id) => {
-                self.sessions
-                    .get(id)
-                    .map_or(Ok(()), |it| caller.must_write(Resource::Session, &it.node))?;
+                let session = self.sessions.get(id);
+                session.map_or(Ok(()), |it| caller.must_write(Resource::Session, &it.node))?;
                 self.sessions.row(id)
             }
             Read::Agent(node) => {
                 self.must_write_node(caller, node)?;
-                return self
-                    .read(&Caller::Unrestricted, &Read::Node(node.clone()))
-                    .map(without_tags);
+                let read = Read::Node(node.clone());
+                return self.read(&Caller::Unrestricted, &read).map(without_tags);
             }
             Read::Presence(node) => return Ok(self.presence(caller, node)?),
             Read::PresenceAndBoot(node) => {
@@ -92,15 +90,7 @@ impl ConsulModel {
             Read::Events => self.events.rows(|_| true),
             Read::Agents => self.agents.rows(|_| true),
             Read::MayFailChecks { node, checks, writable: Some(writable) } => {
-                let is_at_risk = |id| {
-                    self.sessions.get(&id).is_some_and(|it| {
-                        it.node.eq_ignore_ascii_case(node)
-                            && it.checks().any(|own| checks.iter().any(|id| id == own))
-                    })
-                };
-                let mut held = self.pairs.rows(|it| it.session.is_some_and(is_at_risk)).into_iter();
-                let is_allowed = held.all(|row| writable.iter().any(|it| it.contains(&row.key)));
-                require(is_allowed, Rejection::Denied).map(|()| Vec::new())?
+                self.may_fail(node, checks, writable).map(|()| Vec::new())?
             }
             Read::Renew(_)
             | Read::OwnRights { .. }
@@ -109,6 +99,23 @@ impl ConsulModel {
         };
         rows.retain(|row| is_visible(caller, row));
         Ok(rows)
+    }
+
+    fn may_fail(
+        &self,
+        node: &str,
+        checks: &[String],
+        writable: &[consul::RowRange],
+    ) -> Result<(), Rejection> {
+        let is_at_risk = |id| {
+            self.sessions.get(&id).is_some_and(|it| {
+                it.node.eq_ignore_ascii_case(node)
+                    && it.checks().any(|own| checks.iter().any(|id| id == own))
+            })
+        };
+        let mut held = self.pairs.rows(|it| it.session.is_some_and(is_at_risk)).into_iter();
+        let is_allowed = held.all(|row| writable.iter().any(|it| it.contains(&row.key)));
+        require(is_allowed, Rejection::Denied)
     }
 
     fn node_with_rows(&self, name: &str) -> Rows {

@@ -31,22 +31,23 @@ const PATHS: &[(&[&str], &str)] = &[
 ];
 
 /// Returns the unsupported feature that a path below `/v1/` belongs to, if any.
-pub(super) fn feature(path: &str) -> Option<&'static str> {
+pub(in crate::consul) fn feature(path: &str) -> Option<&'static str> {
     PATHS.iter().find(|(paths, _)| paths.iter().any(|it| path.starts_with(it))).map(|it| it.1)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::{ENDPOINTS, LOCAL_ENDPOINTS};
     use super::*;
+    use crate::consul::{ENDPOINTS, LOCAL_ENDPOINTS};
     use std::collections::BTreeSet;
 
-    const HEADER: &str = "| path below `/v1/` | except | feature |\n|---|---|---|\n";
+    const HEADER: &str = "| path prefix | except | feature |\n|---|---|---|\n";
 
     fn table() -> String {
         let served = ENDPOINTS.iter().map(|it| it.1).chain(LOCAL_ENDPOINTS.iter().map(|it| it.1));
         let served = BTreeSet::from_iter(served.map(|it| it.trim_end_matches('/')));
-        let quoted = |paths: Vec<&str>| Vec::from_iter(paths.iter().map(|it| format!("`{it}`")));
+        let quoted =
+            |paths: Vec<&str>| Vec::from_iter(paths.iter().map(|it| format!("`/v1/{it}`")));
         let mut table = HEADER.to_owned();
         for (paths, feature) in PATHS {
             let is_below = |path: &&str| paths.iter().any(|it| path.starts_with(it));

@@ -1,7 +1,10 @@
-//! Makes text that users or clients chose safe to print, and to paste into a shell.
+//! Makes text that users or clients chose safe to print, and to paste into a shell. [`size`]
+//! formats numbers.
 //!
 //! Escapes use JSON's syntax, so escaping a line of JSON does not change its value. Backslashes are
 //! left alone, so escaping twice is the same as escaping once.
+
+pub mod size;
 
 use std::fmt::Write;
 

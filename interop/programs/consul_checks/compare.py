@@ -64,6 +64,12 @@ def incomparable(row: Json, path: str) -> set[str]:
     return hidden
 
 
+def with_merged_checks(session: Json) -> Json:
+    """Moves a session's `Checks` into its `NodeChecks`, as we report them. The session depends on both lists."""
+    merged = {*(session.get("Checks") or []), *(session["NodeChecks"] or [])}
+    return {name: it for name, it in session.items() if name != "Checks"} | {"NodeChecks": sorted(merged)}
+
+
 def is_about_servers(item: Any) -> bool:
     """Returns true for entries that describe a server. These differ because we run three servers and Consul one."""
     return isinstance(item, dict) and item.get("Node") in ("n1", "n2", "n3")
@@ -159,6 +165,8 @@ class Side:
             is_unordered = path.startswith(("session/", "catalog/services", "agent/health/"))
             return sorted(items, key=name_of) if is_unordered else items
         if isinstance(value, dict):
+            if "NodeChecks" in value:
+                value = with_merged_checks(value)
             hidden = incomparable(value, path)
             return {name: self.normalized(it, path, name) for name, it in value.items() if name not in hidden}
         if field in ("CreateIndex", "ModifyIndex"):

@@ -9,9 +9,11 @@ No timers expire during a sequence. The requests avoid the following known diffe
   drop a service's tagged addresses, and report an incorrect index for a key whose value is unchanged. A failed
   transaction also leaves behind the lock delay of a session that it would have ended, but none of the seeds trigger
   this.
-- Consul increases the index of a service if its empty `Meta` is omitted, and does not increase the index of a check
-  whose TTL changes.
-- Consul adds `serfHealth` to a session's `Checks` unless the list is empty. We treat the list like `NodeChecks`.
+- Consul increases the index of a service if its empty `Meta` is omitted.
+- In Consul, `replace-existing-checks` ends a service's maintenance mode. Therefore, it is not used for a service that
+  may be in that mode.
+
+docs/reference/consul-compatibility.md must list each of these, and each difference that `compare.py` accepts.
 """
 
 import base64
@@ -130,6 +132,7 @@ class Generator(random.Random):
         super().__init__(seed)
         self.root, self.sessions = f"compare-{seed}/", 0
         self.changes_services = self.chance(0.3)
+        self.maintained: set[str] = set()
         self.services = {it: (self.choice(SERVICES), self.sample(TAGS, self.randrange(3))) for it in SERVICE_IDS}
         weights = {
             self.put: 8,
@@ -238,7 +241,9 @@ class Generator(random.Random):
         fields = self.some(Name=["", "job"], Behavior=["release", "delete"], TTL=["", "0s", "1h", "3600.5s"])
         fields["LockDelay"] = self.choice(["0s", "0s", 0, "1m", 60, 60 * 10**9])
         checks = self.choice([[], ["serfHealth"], [self.choice(CHECK_IDS)], [self.agent_check_id()]])
-        lists = [{}, {}, {"Checks": []}, {"NodeChecks": checks}, {"ServiceChecks": [{"ID": it} for it in checks]}]
+        older = self.choice([[], ["serfHealth"], [self.agent_check_id()], ["serfHealth", self.choice(CHECK_IDS)]])
+        lists = [{}, {}, {"NodeChecks": checks}, {"ServiceChecks": [{"ID": it} for it in checks]}]
+        lists += [{"Checks": []}, {"Checks": older}, {"Checks": older, "NodeChecks": checks}]
         return Request("PUT", "session/create", body={**fields, **self.some(0.2, Node=NODES), **self.choice(lists)})
 
     def use_session(self) -> Request:
@@ -316,14 +321,16 @@ class Generator(random.Random):
         return self.read(*self.choice(choices))
 
     def ttl_check(self) -> Json:
-        return {"TTL": "1h", **self.some(Status=STATUSES, Notes=["note"])}
+        return {"TTL": self.choice(["1h", "2h"]), **self.some(Status=STATUSES, Notes=["note"])}
 
     def register_service(self) -> Request:
         checks = self.some(Check=[self.ttl_check()], Checks=[[self.ttl_check()]])
         body = self.service("Name") | (self.some(0.2, ID=[""]) if self.changes_services else checks)
+        may_replace = body["ID"] not in self.maintained
         if self.chance(0.2):
             body = {name.lower(): value for name, value in body.items()}
-        return Request("PUT", "agent/service/register", self.some(0.3, **{"replace-existing-checks": ["true"]}), body)
+        params = self.some(0.3, **{"replace-existing-checks": ["true"]})
+        return Request("PUT", "agent/service/register", params if may_replace else {}, body)
 
     def register_check(self) -> Request:
         body = {"Name": self.choice(CHECK_IDS)} | self.ttl_check() | self.some(ID=CHECK_IDS) | self.owner(SERVICE_IDS)
@@ -345,7 +352,10 @@ class Generator(random.Random):
             Request("PUT", f"agent/service/maintenance/{maintained}", maintenance),
             Request("PUT", "agent/maintenance", maintenance),
         ]
-        return self.choice(choices)
+        request = self.choice(choices)
+        if request.path.startswith("agent/service/maintenance/") and maintenance["enable"] == "true":
+            self.maintained.add(maintained)
+        return request
 
     def read_agent(self) -> Request:
         service, name = self.choice(SERVICE_IDS), self.choice(SERVICES)

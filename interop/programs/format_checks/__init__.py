@@ -1,0 +1,1 @@
+"""The comparisons run by `formats.py`, with one module for each format."""

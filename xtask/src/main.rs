@@ -32,8 +32,8 @@ Additional checks:
   interop [NAME [FLAG]...]
                          Install third-party software and test it against Trimaran. NAME is clients
                          (the default), dashboard, etcd, examples, playground or zookeeper, or one of these
-                         suites that require root: arm, consul, helm, kubernetes, packages, patroni,
-                         prometheus, setups, systemd
+                         suites that require root: arm, consul, formats, helm, kubernetes, packages,
+                         patroni, prometheus, setups, systemd
   interop linearizability [FLAGS]
                          Check the histories of real etcd, ZooKeeper and Consul clients with Porcupine while
                          injecting faults; see `interop linearizability --help`

@@ -26,7 +26,8 @@ INVALID_SERVER = re.compile(r'invalid value ("(?:[^"\\]|\\.)*") for (server\..*?
 BLANKS = [b"", b"", b"", b" ", b"\t", b"\f", b"  \t"]
 SEPARATORS = [b"=", b"=", b":", b" ", b"\t", b"\f", b" = ", b" : ", b"\t=\f", b"==", b"=:", b" = =", b""]
 KEYS = [b"server.a", b"server.b", b"server.c", b"server\\.a", b"server.\\u0062", b"server.a\\=b", b"server.c\\ d"]
-KEYS += [b"server.\\:", b"\\ server.b", b"server.\xe9", "server.é".encode(), b"other"]
+KEYS += [b"server.\\:", b"\\ server.b", b"other"]
+UNCLEAR_KEYS = [b"server.\xe9", "server.é".encode(), "\u00a0server.a".encode(), b"\\#server.a"]
 PLAIN = [b"x", b"host", b"1", b" ", b"\t", b"=", b":", b"#", b" # note", b"!", b'"', b"'", b"${x}", b"/srv"]
 ESCAPES = rb"\\ \\\\ \t \n \r \f \b \z \= \: \# \u0041 \u00e9 \u00A0 \u5c71 \u0020 \u005c \\u0041".split() + [b"\\ "]
 NOT_ASCII = [it.encode() for it in "éà…山😀\u3000\u00a0\ufeff"] + [b"\xe9", b"\xa0", b"\x85", b"\x80", b"\xff", b"\v"]
@@ -63,7 +64,7 @@ class Generator(Dice):
 
     def setting(self) -> bytes:
         separator = self.choice(SEPARATORS)
-        line = self.blank() + self.choice(KEYS) + separator + (self.text() if separator else b"")
+        line = self.blank() + self.mostly(KEYS, UNCLEAR_KEYS, 0.02) + separator + (self.text() if separator else b"")
         while separator and self.chance(0.3):
             line += b"\\" + self.choice(self.endings) + self.blank() + self.choice([self.text, self.comment])()
         if self.chance(0.1):
@@ -80,8 +81,8 @@ def as_documented(file: bytes) -> bytes:
             line = b" " + line.lstrip(b" \t\f\v\x85\xa0")
         is_comment = not earlier.strip(b" \t\f") and line.lstrip(b" \t\f").startswith((b"#", b"!"))
         if is_comment and is_continued:
-            # After a lone backslash, a comment has escapes and can be continued, like a setting that nothing reads.
-            line, is_comment = b"other=" + line, False
+            # A comment after a lone backslash is rejected, like a key that starts with the same character.
+            line, is_comment = b"\\" + line.lstrip(b" \t\f"), False
         content = line.rstrip(b"\r\n")
         is_continued = not is_comment and (len(content) - len(content.rstrip(b"\\"))) % 2 == 1
         earlier = earlier + content[:-1] if is_continued else b""
@@ -132,6 +133,8 @@ def expected(file: bytes, settings: list[tuple[str, str]] | None) -> tuple[str, 
         return "listed difference: a null byte is rejected", REJECTED
     if any(re.search("[\ud800-\udfff\U00010000-\U0010ffff]", key + value) for key, value in settings):
         return "listed difference: a surrogate is rejected", REJECTED
+    if any(not key.isascii() or key.startswith(("#", "!")) for key, _ in settings):
+        return "listed difference: a key that is not ASCII, or looks like a comment, is rejected", REJECTED
     kind = "read by both" + is_rewritten * REWRITTEN
     return kind, {key: value for key, value in dict(settings).items() if key.startswith("server.") and value}
 

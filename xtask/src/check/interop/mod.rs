@@ -14,12 +14,13 @@ const RUST: &str = "--locked --manifest-path interop/rust/Cargo.toml";
 
 const PROXY: (&str, &str) = ("INTEROP_PROXY", "1");
 
-const PROGRAMS: [&str; 14] = [
+const PROGRAMS: [&str; 15] = [
     "arm",
     "consul",
     "dashboard",
     "etcd",
     "examples",
+    "formats",
     "helm",
     "kubernetes",
     "packages",

@@ -46,40 +46,36 @@ fn read(
     prompts: &mut dyn Write,
     interactive: bool,
 ) -> Result<TxnRequest, Failure> {
-    let mut part = |title: &str| {
-        if interactive {
-            writeln!(prompts, "{title}:").map_err(|error| Failure::output(&error))?;
-        }
-        lines(from)
+    let mut prompt = |title: &str| match interactive {
+        true => writeln!(prompts, "{title}:").map_err(|error| Failure::output(&error)),
+        false => Ok(()),
     };
     let mut request = TxnRequest::default();
-    for line in part("compares")? {
+    prompt("compares")?;
+    while let Some(line) = next_line(from)? {
         request.compare.push(compare::parse(&line).map_err(Failure::input)?);
     }
-    for line in part("success requests (get, put, del)")? {
+    prompt("success requests (get, put, del)")?;
+    while let Some(line) = next_line(from)? {
         request.success.push(line::parse(&line)?);
     }
-    for line in part("failure requests (get, put, del)")? {
+    prompt("failure requests (get, put, del)")?;
+    while let Some(line) = next_line(from)? {
         request.failure.push(line::parse(&line)?);
     }
     Ok(request)
 }
 
-/// Reads lines until an empty line. Fails if the input ends first.
-fn lines(from: &mut impl BufRead) -> Result<Vec<String>, Failure> {
-    let mut lines = Vec::new();
-    loop {
-        let mut bytes = Vec::new();
-        from.read_until(b'\n', &mut bytes).map_err(|error| Failure::io("read stdin", &error))?;
-        let line = base::codec::text::decode(&bytes).map_err(|_| {
-            Failure::input(r#"a line is not valid UTF-8; write other bytes like "\xff""#)
-        })?;
-        match line.strip_suffix('\n').map(str::trim) {
-            None => return Err(Failure::input("EOF")),
-            Some("") => return Ok(lines),
-            Some(text) => lines.push(text.to_owned()),
-        }
-    }
+/// Returns the next line of a section, or `None` at the empty line that ends it. Fails if the input
+/// ends first.
+fn next_line(from: &mut impl BufRead) -> Result<Option<String>, Failure> {
+    let mut bytes = Vec::new();
+    from.read_until(b'\n', &mut bytes).map_err(|error| Failure::io("read stdin", &error))?;
+    let line = base::codec::text::decode(&bytes).map_err(|_| {
+        Failure::input(r#"a line is not valid UTF-8; write other bytes like "\xff""#)
+    })?;
+    let text = line.strip_suffix('\n').ok_or_else(|| Failure::input("EOF"))?.trim();
+    Ok((!text.is_empty()).then(|| text.to_owned()))
 }
 
 #[cfg(test)]
@@ -103,6 +99,12 @@ mod tests {
             out,
             "compares:\nsuccess requests (get, put, del):\nfailure requests (get, put, del):\n"
         );
+    }
+
+    #[test]
+    fn an_invalid_line_is_reported_before_the_end_of_the_input() {
+        let error = |text| output(text, false).0.expect_err("the line is invalid").words();
+        assert_eq!(error("\nfrob k\n"), error("\nfrob k\n\n\n"));
     }
 
     #[test]

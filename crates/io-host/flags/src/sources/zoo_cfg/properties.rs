@@ -59,18 +59,27 @@ pub(super) fn parse(file: &[u8]) -> Result<Keys, String> {
     // The parser drops a last line that is continued.
     let text = format!("{}\n\n", decode_latin1(base::codec::text::without_mark(file)));
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    // The parser accepts a sign in an escape sequence, which Java does not.
+    let parts = Vec::from_iter(text.split(r"\\").map(|it| it.replace(r"\u+", r"\u?")));
+    let text = parts.join(r"\\");
     let lines = Vec::from_iter(text.lines());
+    let is_comment = |number: usize| {
+        lines.get(number - 1).is_some_and(|it| it.trim_ascii_start().starts_with(['#', '!']))
+    };
+    // Ignoring such a line could leave out a required login.
+    let unclear = |number: usize| {
+        format!(
+            "line {number} is neither a setting nor a comment; look for a no-break space, a byte \
+             order mark or a lone backslash at its start"
+        )
+    };
     let mut keys = Keys::new();
     for line in PropertiesIter::new_with_encoding(text.as_bytes(), UTF_8) {
         match line.map(|it| (it.line_number(), it.consume_content())) {
-            // No setting has such a key. Ignoring it could leave out a required login.
             Ok((number, LineContent::KVPair(key, _)))
                 if !key.is_ascii() || key.starts_with(['#', '!']) =>
             {
-                return Err(format!(
-                    "line {number} is neither a setting nor a comment; look for a no-break space, a \
-                     byte order mark or a lone backslash at its start"
-                ));
+                return Err(unclear(number));
             }
             Ok((_, LineContent::KVPair(key, value))) => {
                 let trim = |it| str::trim_matches(it, |letter| letter <= ' ');
@@ -78,14 +87,11 @@ pub(super) fn parse(file: &[u8]) -> Result<Keys, String> {
                 let key = if table::matches(NEVER_PREFIXED, bare) { trim(&key) } else { bare };
                 keys.extend((!key.is_empty()).then(|| (key.into(), trim(&value).into())));
             }
-            Ok((_, LineContent::Comment(_))) => {}
-            Err(why) => {
-                // Unlike Java, the parser also decodes the escape sequences in comments.
-                let line = why.line_number().and_then(|it| lines.get(it - 1));
-                if !line.is_some_and(|it| it.trim_ascii_start().starts_with(['#', '!'])) {
-                    return Err(why.to_string());
-                }
-            }
+            Ok((number, LineContent::Comment(_))) if is_comment(number) => {}
+            Ok((number, LineContent::Comment(_))) => return Err(unclear(number)),
+            // Unlike Java, the parser also decodes the escape sequences in comments.
+            Err(why) if why.line_number().is_some_and(is_comment) => {}
+            Err(why) => return Err(why.to_string()),
         }
     }
     Ok(keys)

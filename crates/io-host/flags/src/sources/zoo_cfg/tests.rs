@@ -192,6 +192,12 @@ fn a_line_that_only_looks_like_a_setting_is_rejected() {
     }
 }
 
+#[test]
+fn a_sign_in_an_escape_sequence_is_rejected() {
+    assert!(properties::parse(br"a=\u+041").is_err());
+    assert_eq!(keys_in("#\\u+\na=\\\\u+041"), [("a".into(), r"\u+041".into())].into());
+}
+
 /// Generates files from known settings, with every kind of separator, comment and line break.
 #[test]
 fn the_layout_of_a_file_does_not_change_its_settings() {

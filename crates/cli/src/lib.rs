@@ -20,7 +20,6 @@ use command::concurrency::lock::guard;
 use command::context::ClientContext;
 use failure::{Failure, FailureText};
 use flags::Program;
-use help::legacy;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
@@ -45,10 +44,10 @@ pub fn main() -> ExitCode {
         words.insert(0, "ctl".into());
     }
     let outcome = match program {
-        Program::Trimaran => run(&legacy::translate(words)),
+        Program::Trimaran => run(&words),
         Program::ZooKeeperScript => Err(server::replaced_zookeeper_script()),
         Program::Etcd => as_etcd(&words),
-        Program::Etcdctl => client_command(&legacy::translate(words)),
+        Program::Etcdctl => client_command(&words),
         Program::Etcdutl => as_etcdutl(&words),
         Program::Consul => as_consul(&words),
     };

@@ -8,14 +8,13 @@ use crate::args::{CtlCommand, KeyCommand, Root, RootCommand};
 use crate::command::context::ClientContext;
 use crate::command::{self, Stdin};
 use crate::failure::Failure;
-use crate::help::{self, legacy};
+use crate::help;
 use crate::output::{note, write};
 use flags::env;
 use futures_util::FutureExt;
 use ingress::task;
 use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 use rustyline::error::ReadlineError;
-use std::ffi::OsString;
 use std::io::{BufRead, IsTerminal};
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::runtime::Runtime;
@@ -204,13 +203,12 @@ pub(super) async fn client_command(
     only: Option<&str>,
     home: &ClusterDir,
 ) -> Result<(), Failure> {
-    let words = legacy::translate(words.iter().map(OsString::from).collect());
-    let name = words.first().map(|it| it.to_string_lossy()).unwrap_or_default();
+    let name = words.first().copied().unwrap_or_default();
     if !CLIENT_COMMANDS.split(' ').any(|it| it == name) {
         let unknown = format!("unknown command {name:?}; type `help` for a list of commands");
         return Err(Failure::arguments(if only.is_some() { ON_USAGE } else { &unknown }));
     }
-    let mut args = help::parse::<Root>(&words)?;
+    let mut args = help::parse::<Root>(words)?;
     // The prompt cannot start a guard process, and without one a command could keep running after
     // its lock is lost.
     if matches!(args.command, RootCommand::Ctl(CtlCommand::Key(KeyCommand::Lock(_)))) {

@@ -4,7 +4,6 @@
 //! Each line of `examples.txt` has the form `ARGUMENTS # description`, where ` \ ` marks a line
 //! break. The help for a command includes every example that starts with the command's name.
 
-pub(crate) mod legacy;
 #[cfg(test)]
 mod tests;
 
@@ -123,30 +122,6 @@ fn takes_next_word(flag: &str, switches: &[&str]) -> bool {
         Some(name) => !name.contains('=') && !switches.contains(&name),
         None => flag.len() == 2 && flag != "-h",
     }
-}
-
-/// Returns the positions of the arguments that are neither flags nor flag values. The command and
-/// subcommand names come first.
-pub(crate) fn positions_of_names(words: &[OsString]) -> Vec<usize> {
-    const SWITCHES: [&str; 6] = [
-        "help",
-        "hex",
-        "debug",
-        "insecure-discovery",
-        "insecure-skip-tls-verify",
-        "insecure-transport",
-    ];
-    let mut positions = Vec::new();
-    let mut at = 0;
-    while let Some(word) = words.get(at).and_then(|word| word.to_str()).filter(|it| *it != "--") {
-        if !word.starts_with('-') {
-            positions.push(at);
-        } else if takes_next_word(word, &SWITCHES) {
-            at += 1;
-        }
-        at += 1;
-    }
-    positions
 }
 
 /// Rewrites `-i=false` as `--interactive=false`, because clap would parse it as several short

@@ -198,13 +198,19 @@ async fn calls_go_straight_to_the_leader_once_it_is_known() {
         "Status" => respond_with(&StatusResponse { leader: 7, ..Default::default() }),
         _ => respond_with(&RangeResponse::default()),
     });
-    let client = Client::builder([given.await.address])
-        .timeout(LONG_TIMEOUT)
-        .build()
-        .expect("invalid settings");
+    let given = given.await;
+    let client =
+        Client::builder([&given.address]).timeout(LONG_TIMEOUT).build().expect("invalid settings");
+    let read =
+        async || client.send(RangeRequest::default()).await.expect("the call should succeed");
     while leader.heard("Range").is_empty() {
-        client.send(RangeRequest::default()).await.expect("the call should succeed");
+        read().await;
     }
+    let before = given.heard("Range").len();
+    for _ in 0..20 {
+        read().await;
+    }
+    assert_eq!((given.heard("Range").len(), leader.heard("Range").len()), (before, 21));
 }
 
 /// The first member is paused.

@@ -107,8 +107,8 @@ impl ControlArgs {
         }
     }
 
-    /// Returns the first token that is not empty, in Consul's order: `-token-file`, `-token` and
-    /// `CONSUL_HTTP_TOKEN_FILE`. If there is none, `Api` falls back to `CONSUL_HTTP_TOKEN`.
+    /// Returns the token in Consul's order: `-token-file`, `-token` and, if neither is given,
+    /// `CONSUL_HTTP_TOKEN_FILE`. If it is empty, `Api` falls back to `CONSUL_HTTP_TOKEN`.
     fn token(&self) -> Result<Option<String>, Failure> {
         let read = |path: Option<String>| {
             let Some(path) = path else { return Ok(None) };
@@ -116,9 +116,10 @@ impl ControlArgs {
             let text = text.map_err(|why| Failure::io(&format!("read {path}"), &why))?;
             Ok(Some(text.trim().to_owned()).filter(|it| !it.is_empty()))
         };
-        match read(self.token_file.clone())?.or(self.token.clone().filter(|it| !it.is_empty())) {
-            None => read(or_variable(&None, "CONSUL_HTTP_TOKEN_FILE")),
-            given => Ok(given),
+        let given = |flag: &Option<String>| flag.clone().filter(|it| !it.is_empty());
+        match (given(&self.token_file), given(&self.token)) {
+            (None, None) => read(or_variable(&None, "CONSUL_HTTP_TOKEN_FILE")),
+            (file, token) => Ok(read(file)?.or(token)),
         }
     }
 
@@ -181,4 +182,17 @@ async fn join(api: &mut Api<'_>, addresses: &[String]) -> Result<String, Failure
         return Err(Failure::reported());
     }
     Ok(format!("Successfully joined cluster by contacting {joined} nodes.\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_token_flag_applies_if_the_token_file_is_unset_or_empty() {
+        for file in ["--token-file=", "--token-file=/dev/null"] {
+            let args = ControlArgs::parse_from(["reload", "--token=secret", file]);
+            assert_eq!(args.token().unwrap().as_deref(), Some("secret"), "{file}");
+        }
+    }
 }

@@ -18,6 +18,8 @@ pub(crate) struct Block {
 pub(crate) fn read(file: &[u8]) -> Result<Vec<Block>, String> {
     // Tools describe each block in front of it, in whatever encoding the names have.
     let text = String::from_utf8_lossy(base::codec::text::without_mark(file));
+    // Programs in C may save the terminator of the string.
+    let text = text.trim_end_matches('\0');
     if let Some(at) = text.lines().position(|it| it.contains('\0')) {
         return Err(format!(
             "line {} is not PEM text; save UTF-16 as ASCII, or convert DER with `openssl x509 -in \
@@ -31,7 +33,7 @@ pub(crate) fn read(file: &[u8]) -> Result<Vec<Block>, String> {
     for (number, piece) in text.split(BEGIN).enumerate() {
         // The text before the first block has no end, and any other piece has exactly one.
         let is_block = number > 0;
-        if let Some((at, _)) = piece.match_indices("-----END ").nth(is_block.into()) {
+        if let Some(at) = end_markers(piece).nth(is_block.into()) {
             let line = line + piece.split_at(at).0.matches('\n').count();
             return Err(format!("the PEM block that ends on line {line} has no valid BEGIN line"));
         }
@@ -51,6 +53,18 @@ pub(crate) fn read(file: &[u8]) -> Result<Vec<Block>, String> {
         is_commented_out = indentation.trim_start().starts_with(['#', '/', ';']);
     }
     Ok(blocks)
+}
+
+/// Returns the positions of the END markers, including those whose dashes an editor has changed.
+fn end_markers(text: &str) -> impl Iterator<Item = usize> {
+    const DASHES: [char; 3] = ['-', '–', '—'];
+    text.match_indices("END ").map(|(at, _)| at).filter(|at| {
+        let (before, after) = text.split_at(*at);
+        let label = after.split(|it| DASHES.contains(&it) || it == '\n').next().unwrap_or_default();
+        let is_known =
+            ["CERTIFICATE", "CRL", "KEY"].iter().any(|it| label.trim_end().ends_with(it));
+        before.ends_with("-----") || before.ends_with(DASHES) && is_known
+    })
 }
 
 /// Returns the certificates in a file, which may also contain keys and revocation lists.
@@ -86,7 +100,9 @@ mod tests {
         let windows = format!("\u{feff}{}", BLOCK.replace('\n', "\r\n"));
         let described = format!("subject=CN = é\n\n{BLOCK}");
         let spaced = BLOCK.replace('\n', "\n\n");
-        let all = [BLOCK, BLOCK.trim_end(), &indented, &windows, &described, &spaced];
+        let titled = format!("# --END OF THE ROOTS--\n{BLOCK}");
+        let all = [BLOCK, BLOCK.trim_end(), &indented, &windows, &described, &spaced, &titled];
+        assert_eq!(certificates(format!("{BLOCK}\0").as_bytes()), certificates(BLOCK.as_bytes()));
         for text in all.iter().flat_map(|first| all.map(|second| format!("{first}{second}"))) {
             assert_eq!(
                 certificates(text.as_bytes()),
@@ -105,6 +121,8 @@ mod tests {
             (BLOCK.chars().flat_map(|it| [it, '\0']).collect(), "line 5 is not PEM text"),
             (format!("# {BLOCK}"), "line 5 is damaged"),
             (BLOCK.replace("-----BEGIN", "—BEGIN"), "ends on line 8"),
+            (BLOCK.replace("-----", "----"), "ends on line 8"),
+            (BLOCK.replace("-----", "—"), "ends on line 8"),
         ] {
             let why = certificates(format!("{BLOCK}{second}{BLOCK}").as_bytes()).unwrap_err();
             assert!(why.contains(place), "{second}: {why}");

@@ -57,13 +57,13 @@ pub(crate) fn read(file: &[u8]) -> Result<Vec<Block>, String> {
 
 /// Returns the positions of the END markers, including those whose dashes an editor has changed.
 fn end_markers(text: &str) -> impl Iterator<Item = usize> {
-    const DASHES: [char; 3] = ['-', '–', '—'];
+    const DASHES: [char; 6] = ['-', '‐', '‑', '–', '—', '−'];
     text.match_indices("END ").map(|(at, _)| at).filter(|at| {
         let (before, after) = text.split_at(*at);
         let label = after.split(|it| DASHES.contains(&it) || it == '\n').next().unwrap_or_default();
         let is_known =
             ["CERTIFICATE", "CRL", "KEY"].iter().any(|it| label.trim_end().ends_with(it));
-        before.ends_with("-----") || before.ends_with(DASHES) && is_known
+        before.ends_with("-----") || before.trim_end_matches(' ').ends_with(DASHES) && is_known
     })
 }
 
@@ -123,6 +123,8 @@ mod tests {
             (BLOCK.replace("-----BEGIN", "—BEGIN"), "ends on line 8"),
             (BLOCK.replace("-----", "----"), "ends on line 8"),
             (BLOCK.replace("-----", "—"), "ends on line 8"),
+            (BLOCK.replace('-', "−"), "ends on line 8"),
+            (BLOCK.replace("-----", "----- "), "ends on line 8"),
         ] {
             let why = certificates(format!("{BLOCK}{second}{BLOCK}").as_bytes()).unwrap_err();
             assert!(why.contains(place), "{second}: {why}");

@@ -148,10 +148,11 @@ class Native(Cluster):
 
     def verify(self) -> None:
         self.agents.verify()
-        lease = self.operate(f"lease timetolive {self.lease} --keys")
+        ctl = "ctl" if self.nodes[0].release.version > 2 else ""
+        lease = self.operate(f"{ctl} lease timetolive {self.lease} --keys")
         check(f"TTL({LEASE_SECONDS}s)" in lease and "[leased]" in lease, lease)
         if self.earlier_revision:
-            self.operate(f"compaction --physical {self.earlier_revision}")
+            self.operate(f"{ctl} compaction --physical {self.earlier_revision}")
         self.earlier_revision = json.loads(self.operate("get any -w json"))["header"]["revision"]
         for node in self.nodes:
             check(any(node.data.rglob("*-values-*")), f"{node.name} has no files of large values")

@@ -255,16 +255,6 @@ fn a_partition_rule_that_puts_all_keys_in_one_shard_is_reported() {
 }
 
 #[test]
-fn a_renamed_command_still_works_and_prints_one_notice() {
-    let cluster = Cluster::up("old-spellings", 1);
-    let old = call(&cluster, "node ls");
-    assert_eq!(old.err.lines().count(), 1, "{old:?}");
-    assert!(old.err.contains("`node ls` is now `trimaran member list`"), "{old:?}");
-    let new = call(&cluster, "member list");
-    assert_eq!((new.err.as_str(), &new.out), ("", &old.ok()));
-}
-
-#[test]
 fn only_a_browser_is_redirected_to_the_dashboard() {
     let cluster = Cluster::up("root-redirect", 1);
     let endpoint = cluster.node("n1").endpoint;

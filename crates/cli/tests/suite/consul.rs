@@ -82,7 +82,7 @@ fn services_are_registered_listed_and_deregistered() {
     assert_eq!(service("register web --port 80 --tag a --meta k=v=w").ok(), "Registered web\n");
     service("register web --id web/2? --address ::1 --port 81 --tag b --check-ttl 1h").ok();
 
-    let listed: Value = serde_json::from_str(&service("ls -w json").ok()).expect("JSON");
+    let listed: Value = serde_json::from_str(&service("list -w json").ok()).expect("JSON");
     let web =
         json!({ "name": "web", "passing": 1, "warning": 0, "critical": 1, "tags": ["a", "b"] });
     assert_eq!((&listed[0]["name"], &listed[1]), (&json!("consul"), &web));

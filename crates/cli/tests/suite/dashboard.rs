@@ -193,8 +193,9 @@ fn dev_dashboard_uses_the_permissions_of_the_logged_in_user() {
     let [ca, cert, key] =
         files.map(|(flag, name)| format!("--{flag}={}/certs/{name}", text(&cluster.dir)));
     let endpoint = cluster.node("n1").endpoint;
-    let as_root =
-        |verb, user| run(&["--endpoints", &endpoint, &ca, &cert, &key, "user", verb, user]).ok();
+    let as_root = |verb, user| {
+        run(&["--endpoints", &endpoint, &ca, &cert, &key, "ctl", "user", verb, user]).ok()
+    };
     as_root("add", "ann:pw");
     let password = fs::read_to_string(cluster.dir.join("certs/root.password")).expect("a password");
     let ann = log_in(&page, "ann", "pw");

@@ -134,8 +134,8 @@ fn a_restored_member_that_advertises_its_ip_address_keeps_its_listed_host_name()
     let listed = format!("--initial-cluster=n1={POD_URL}");
     let advertised = format!("--initial-advertise-peer-urls={POD_URL}");
     run(&[
-        "snapshot",
-        "restore",
+        "recover",
+        "cluster",
         &backup,
         "--name=n1",
         "--data-dir",

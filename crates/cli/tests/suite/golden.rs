@@ -93,24 +93,36 @@ fn make(folder: &Path) {
 
 #[test]
 #[ignore = "long"]
-fn a_release_0_1_directory_is_rejected_unchanged_and_its_backup_is_readable() {
-    let folder = &fixtures("0.1");
-    let dir = directory("golden-program-0.1");
-    fs::create_dir_all(&dir).unwrap();
-    let data = dir.join("data");
-    copy(&folder.join("data"), &data);
-    let rejected = run(&["server", "--data-dir", text(&data), CONSUL, &key_flag(folder)]);
-    assert!(rejected.code == Some(1) && rejected.err.contains("upgrade finish"), "{rejected:?}");
-    let diff =
-        Command::new("diff").args(["-r", "-x.lock"]).args([folder.join("data"), data]).output();
-    Output::from(diff.expect("diff runs")).ok();
-    assert_restorable(folder, &dir);
+fn the_directory_of_release_0_1_is_migrated_only_with_consent() {
+    assert_migrates("0.1");
 }
 
 #[test]
 #[ignore = "long"]
-fn the_encrypted_directory_and_the_backup_of_release_0_2_are_readable() {
-    assert_readable("0.2");
+fn the_directory_of_release_0_2_is_migrated_only_with_consent() {
+    assert_migrates("0.2");
+}
+
+fn assert_migrates(release: &str) {
+    let folder = &fixtures(release);
+    let dir = directory(&format!("golden-program-{release}"));
+    fs::create_dir_all(&dir).unwrap();
+    let data = dir.join("data");
+    copy(&folder.join("data"), &data);
+    let rejected = run(&["server", "--data-dir", text(&data), CONSUL, &key_flag(folder)]);
+    assert!(rejected.code == Some(1) && rejected.err.contains("MIGRATE_DATA"), "{rejected:?}");
+    let diff =
+        Command::new("diff").args(["-r", "-x.lock"]).args([&folder.join("data"), &data]).output();
+    Output::from(diff.expect("diff runs")).ok();
+
+    // Dropping the server kills it.
+    let (server, at) = start(folder, &data, &["--migrate-data"]);
+    assert!(cli(&at, "upgrade status").ok().starts_with("cluster version 4"));
+    drop(server);
+    let (_server, at) = start(folder, &data, &[]);
+    assert!(served(&at, "GET /v1/agent/checks", "").body.contains("service:web"));
+    assert_data(&at);
+    assert_restorable(folder, &dir);
 }
 
 #[test]
@@ -138,8 +150,8 @@ fn assert_readable(release: &str) {
 fn assert_restorable(folder: &Path, dir: &Path) {
     let restored = dir.join("restored");
     run(&[
-        "snapshot",
-        "restore",
+        "recover",
+        "cluster",
         text(&folder.join("backup")),
         "--data-dir",
         text(&restored),

@@ -84,6 +84,8 @@ pub struct ServerConfig {
     pub trusts_network: bool,
     /// True if the node may join an encrypted cluster without a master key.
     pub allows_plaintext: bool,
+    /// True if the node may migrate a cluster that is too old for a rolling upgrade.
+    pub may_migrate: bool,
     /// TLS settings for client connections.
     pub client_tls: Option<tls::Options>,
     /// Whether the common name in a verified client certificate is used as the username.
@@ -442,6 +444,7 @@ impl ServerConfig {
             access: AccessConfig::default(),
             trusts_network: false,
             allows_plaintext: false,
+            may_migrate: false,
             client_tls: None,
             client_cert_auth: false,
             trusted_proxies: Vec::new(),

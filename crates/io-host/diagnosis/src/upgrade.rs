@@ -3,6 +3,9 @@
 use proto::trimaranpb::{MemberVersions, UpgradeStatusResponse};
 use std::fmt;
 
+/// The oldest cluster version from which a rolling upgrade to this release is possible.
+pub const OLDEST: u32 = 3;
+
 /// The command that raises the cluster version.
 pub const FINISH: &str = "trimaran upgrade finish";
 

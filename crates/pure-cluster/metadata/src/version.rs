@@ -4,7 +4,8 @@
 //! that an old member cannot read. The *cluster version* determines which formats may be written.
 //! Each release supports a range of versions, and each member publishes its range in the metadata.
 //! An operator can raise the cluster version once all members support the new one. It is never
-//! lowered. See docs/design/releases.md.
+//! lowered. A cluster that is below a release's range is *migrated* instead: its members restart
+//! together, and serve nobody until one entry has raised the version. See docs/design/releases.md.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -33,6 +34,16 @@ impl Supported {
     }
 }
 
+/// What a node may do at its cluster's version.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Standing {
+    /// The node's release supports the version, as far as the node knows.
+    Supported,
+    /// The version is too old or not known yet, and the operator has consented to a migration. The
+    /// node serves no clients, and does not connect to earlier releases.
+    Migrating,
+}
+
 /// The error returned when a release does not support the cluster version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Unsupported {
@@ -54,8 +65,10 @@ impl fmt::Display for Unsupported {
         } else {
             write!(
                 f,
-                "needs at least {oldest}\n  try: start this member with the previous release, run `trimaran upgrade finish` \
-                 once all members run that release, and then upgrade again"
+                "needs at least {oldest} for a rolling upgrade\n  \
+                 try: if the members run the previous release, start this one with it again, and run `trimaran upgrade finish`. \
+                 Otherwise start every member with this release and TRIMARAN_MIGRATE_DATA=true, which cannot be undone \
+                 (see docs/operate/upgrade-from-0.2.md)"
             )
         }
     }

@@ -11,6 +11,7 @@ use alloc::vec::Vec;
 use base::limits::URL_BYTES_MAX;
 use base::{ClusterIdentity, Time, invariant};
 use core::time::Duration;
+use metadata::version::Version;
 
 /// The maximum number of addresses to learn from other nodes, and how long to keep them.
 const CONTACTS_MAX: usize = 64;
@@ -114,7 +115,8 @@ impl StartContext {
     /// Returns the fields of the introduction that are the same in every phase.
     pub(crate) fn introduction(&self) -> Introduction {
         let identity = self.record.identity.map_or(0, |it| it.0);
-        Introduction { process: self.process.nonce, identity, ..Introduction::default() }
+        let newest_version = Version::NEWEST.0.into();
+        Introduction { process: self.process.nonce, identity, newest_version, ..Default::default() }
     }
 
     pub(crate) const fn is_undecided(&self) -> bool {

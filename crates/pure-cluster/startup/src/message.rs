@@ -161,6 +161,9 @@ pub struct Introduction {
     /// The identity of the process's cluster, or 0 if it is not known.
     #[prost(uint64, tag = "5")]
     pub(crate) identity: u64,
+    /// The newest cluster version that the process supports, or 0 if its release does not report it.
+    #[prost(uint32, tag = "6")]
+    pub(crate) newest_version: u32,
 }
 
 /// A process's claim to be a particular member at a particular address.

@@ -218,7 +218,8 @@ impl World {
             is_closed: self.is_closed,
             identity: None,
             protocol: ProtocolKind::default(),
-            version: Version::V2,
+            version: Version::OLDEST,
+            is_migrating: false,
             may_have_users: false,
             may_have_acls: self.is_closed,
             is_current: may_vote,
@@ -353,7 +354,7 @@ impl World {
                     cluster: origin.cluster,
                     identity: None,
                     protocol: ProtocolKind::default(),
-                    version: Version::V2,
+                    version: Version::OLDEST,
                     members: self.members.clone(),
                 })
             }

@@ -27,6 +27,7 @@ pub struct LaneView {
     pub(crate) identity: Option<ClusterIdentity>,
     pub(crate) protocol: ProtocolKind,
     pub(crate) version: Version,
+    pub(crate) is_migrating: bool,
     pub(crate) may_have_users: bool,
     /// True if Consul ACLs may have been bootstrapped. Cluster version 1 does not record this.
     pub(crate) may_have_acls: bool,
@@ -60,6 +61,7 @@ impl LaneView {
             identity: metadata.and_then(|it| it.identity()),
             protocol: lane.protocol(GroupId::METADATA).unwrap_or_default(),
             version: metadata.map_or(Version::OLDEST, |it| it.reported_version()),
+            is_migrating: lane.is_migrating(),
             may_have_users: metadata.is_none_or(|it| it.users().enabled()),
             may_have_acls: metadata.is_none_or(|it| {
                 it.version() < Version::V2 || it.access().acls() != AclRecord::Never

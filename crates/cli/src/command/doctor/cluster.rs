@@ -10,8 +10,7 @@ use crate::failure::Failure;
 use crate::os::join_all;
 use client::Client;
 use client::wire::{
-    AuthStatusRequest, AuthUserGetRequest, AuthUserListRequest, HashKvRequest, HashKvResponse,
-    Member,
+    AuthUserGetRequest, AuthUserListRequest, HashKvRequest, HashKvResponse, Member,
 };
 use diagnosis::doctor::facts::{ClusterFacts, Discovery, Obstacle};
 use diagnosis::doctor::metrics::MemberMetrics;
@@ -28,27 +27,17 @@ pub(super) async fn collect_facts(context: &ClientContext) -> Result<ClusterFact
     let health = status::collect_facts(context).await?;
     let responding = health.nodes.iter().filter(|node| node.status.is_some());
     let members: Vec<Member> = responding.map(|node| node.member.clone()).collect();
-    let (metrics, hashes, obstacles, without_roles, auth_status, discovery) = tokio::join!(
+    let (metrics, hashes, obstacles, without_roles, discovery) = tokio::join!(
         metrics(context, &members),
         hashes(context, &health),
         obstacles(context, &health),
         without_roles(&context.client),
-        async { context.client.send(AuthStatusRequest {}).await.ok() },
         discovery(context, &members, &health)
     );
     let authorities = context.security().map(|it| it.authorities()).unwrap_or_default();
     // Use the latest expiry, because both CAs are trusted while one is being replaced.
     let authority = authorities.iter().map(Certificate::days_left).max();
-    Ok(ClusterFacts {
-        health,
-        metrics,
-        hashes,
-        without_roles,
-        auth_status,
-        authority,
-        obstacles,
-        discovery,
-    })
+    Ok(ClusterFacts { health, metrics, hashes, without_roles, authority, obstacles, discovery })
 }
 
 /// Dials the members that did not respond, to find out whether DNS or TLS is the cause.

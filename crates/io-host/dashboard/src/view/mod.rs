@@ -116,7 +116,6 @@ impl Survey {
             // Any user can see this view, but only root may list users. If authentication is
             // disabled, roles are irrelevant.
             without_roles: (!self.has_users).then(Vec::new),
-            auth_status: None,
             authority: None,
             obstacles: BTreeMap::new(),
             // Likewise, not every user is allowed to read hosts and sessions.

@@ -4,7 +4,7 @@ use super::metrics::MemberMetrics;
 use crate::address::{address_of, is_loopback, joining};
 use crate::cluster_status::{ClusterStatus, DEFAULT, METADATA};
 use crate::health::{ClusterHealth, NodeHealth};
-use proto::etcdserverpb::{AuthStatusResponse, HashKvResponse, StatusResponse};
+use proto::etcdserverpb::{HashKvResponse, StatusResponse};
 use std::collections::BTreeMap;
 
 /// The data collected from all members. Members that did not respond are absent from the maps.
@@ -17,9 +17,6 @@ pub struct ClusterFacts {
     pub hashes: BTreeMap<u64, HashKvResponse>,
     /// The users that have no role, or `None` if the caller is not allowed to list users.
     pub without_roles: Option<Vec<String>>,
-    /// Whether authentication is enabled, and the auth revision, or `None` if the request failed or
-    /// was denied.
-    pub auth_status: Option<AuthStatusResponse>,
     /// Days until the client's trusted CA expires, if one is configured.
     pub authority: Option<i64>,
     /// The reason why an unresponsive member cannot be reached from this machine, if known, by
@@ -249,7 +246,6 @@ pub(super) mod tests {
             metrics,
             hashes: Default::default(),
             without_roles: Default::default(),
-            auth_status: Default::default(),
             authority: Default::default(),
             obstacles: Default::default(),
             discovery: Default::default(),

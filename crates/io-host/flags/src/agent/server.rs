@@ -109,6 +109,7 @@ fn resolve(
     let keys = KeyArgs::default().or_variables(&ProcessEnv);
     let mut args = ServerArgs::insecure(keys);
     args.set("allow-plaintext", ProcessEnv.get("TRIMARAN_ALLOW_PLAINTEXT"));
+    args.set("migrate-data", ProcessEnv.get("TRIMARAN_MIGRATE_DATA"));
     args.set("open", ProcessEnv.get("TRIMARAN_OPEN"));
     args.set("anonymous-etcd", ProcessEnv.get("TRIMARAN_ANONYMOUS_ETCD"));
     let mut settings = Settings::new(&args, &FixedEnv(&[]))?;

@@ -270,6 +270,7 @@ fn config(settings: &Settings<'_>) -> Result<ServerConfig, String> {
     users::resolve(&mut config, settings)?;
     config.key_source = key_source(settings)?;
     config.allows_plaintext = settings.is_set("allow-plaintext")?;
+    config.may_migrate = settings.is_set("migrate-data")?;
     // A restore may inherit the server's environment variables, but it opens no listeners.
     if !settings.is_offline {
         security::require_tls_listeners(&config, settings)?;

@@ -158,6 +158,8 @@ const MEMBERSHIP: &[ServerFlag] = &[
          created [default: raft]"),
     flag("allow-plaintext", Bare,
         "Join without an encryption key, even if all members encrypt their data at rest"),
+    flag("migrate-data", Bare,
+        "Migrate a cluster that is too old for a rolling upgrade; cannot be undone"),
 ];
 
 #[rustfmt::skip]

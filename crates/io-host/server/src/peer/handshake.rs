@@ -139,15 +139,18 @@ pub(super) async fn as_callee(
     timeout(HELLO_TIMEOUT, exchange).await?
 }
 
-/// Exchanges introductions after the hellos, if both sides support them, and passes the peer's
-/// introduction to the startup state machine for validation. The caller must apply a timeout.
+/// Exchanges introductions after the hellos, and passes the peer's introduction to the startup
+/// state machine for validation. The caller must apply a timeout.
 pub(super) async fn introduce(
     connection: &mut Stream,
     starter: Option<&Starter>,
     theirs: &Hello,
     is_caller: bool,
 ) -> Result<(), HandshakeError> {
-    let Some(starter) = starter.filter(|_| theirs.introduces) else { return Ok(()) };
+    let Some(starter) = starter else { return Ok(()) };
+    if !theirs.introduces {
+        return Err(HandshakeError::Rejected(startup::LinkRejection::EarlierRelease));
+    }
     let own = starter.machine().introduction();
     send(connection, Vec::new(), &own).await?;
     let other =

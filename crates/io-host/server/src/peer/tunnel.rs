@@ -148,7 +148,7 @@ impl Tunnels {
             member.id == hello.node
                 && member.listing.as_ref().is_none_or(|it| it.state != ListingState::Unconfirmed)
         });
-        if !is_admitted || !hello.introduces || remote.urls.is_empty() {
+        if !is_admitted || remote.urls.is_empty() {
             return Err(HandshakeError::UnknownNode(hello.node));
         }
         let disk: Option<Incarnation> = remote.registered.borrow().or(*remote.incarnation.borrow());

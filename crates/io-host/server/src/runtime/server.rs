@@ -556,6 +556,7 @@ pub(super) fn boot_options(config: &ServerConfig, master_keys: Option<MasterKeys
         servers: config.server_file.as_ref().map(ServerFile::all).unwrap_or_default(),
         client_urls: config.published_urls(),
         supported: Supported::BUILD,
+        may_migrate: config.may_migrate,
         timing: Timing { heartbeat: config.heartbeat, election: config.election },
         request_timeout: config.request_timeout + config.election * 2,
         quota: config.quota,

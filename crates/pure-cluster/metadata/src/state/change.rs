@@ -46,6 +46,13 @@ pub enum Change {
     },
     /// Raises the cluster version, if every member supports the new one.
     RaiseVersion(Version),
+    /// Raises a cluster version that is too old for a rolling upgrade, whatever the members support.
+    Migrate {
+        /// The version that the cluster must be at.
+        from: Version,
+        /// The new version.
+        to: Version,
+    },
     /// Registers the incarnation of a member's disk. A node that later appears with the same ID and
     /// a different incarnation must have lost its disk.
     Incarnation {
@@ -296,6 +303,7 @@ base::variants!(Change {
     56 => InheritProtection(level),
     57 => RememberAcls(seen),
     58 => Stored { node: Fixed, first_group },
+    59 => Migrate { from, to },
 });
 
 impl Change {
@@ -368,6 +376,8 @@ impl Change {
             Self::Bootstrap(_)
             | Self::Publish { .. }
             | Self::RaiseVersion(_)
+            // No earlier release is connected to the node that proposes this.
+            | Self::Migrate { .. }
             | Self::Incarnation { .. }
             | Self::Join(_)
             | Self::Promote(_)

@@ -247,6 +247,7 @@ impl Metadata {
             Change::Protect { node, level } if entry.version >= Version::V2 => {
                 self.access.protect(&self.members, node, level)
             }
+            Change::Migrate { from, to } => self.migrate(from, to),
             Change::InheritProtection(level) => self.access.inherit_protection(level),
             Change::Users(UsersChange::GrantPermission { permission, .. })
                 if self.keyspaces.is_missing(permission.scope.keyspace) =>
@@ -353,7 +354,7 @@ impl Metadata {
     /// Converts the metadata for a new cluster in which `me` is the only member and holds all
     /// shards. Used to recover from the loss of a quorum.
     pub fn rescued(mut self, me: Member) -> Self {
-        self.leave_version_1();
+        self.leave_old_versions();
         let version = self.version();
         self.rebuilds.forget(&mut self.keyspaces);
         self.access.rescue(&self.keyspaces, version);
@@ -424,6 +425,8 @@ pub struct LocalNode {
     pub new_peer_urls: Vec<String>,
     /// The cluster versions that this release supports.
     pub supported: Supported,
+    /// Whether the operator has consented to migrating a cluster that is below those versions.
+    pub may_migrate: bool,
     /// The cluster's bootstrap record.
     pub bootstrap: Bootstrap,
     /// The random identity to propose if this node leads a cluster that does not have one.
@@ -460,6 +463,7 @@ mod tests {
             owner,
             client_urls,
             supported,
+            may_migrate: false,
             bootstrap,
             proposed_identity: ClusterIdentity(7),
             servers: Vec::new(),
@@ -498,6 +502,7 @@ mod tests {
             Change::Identify(ClusterIdentity(7)),
             Change::Replace { old: NodeId(9), new: NodeId(10) },
             Change::RaiseVersion(Version(2)),
+            Change::Migrate { from: Version(1), to: Version(4) },
             Change::Offline { node: NodeId(9), on: true },
             Change::Dead { node: NodeId(9), on: true },
             Change::DeleteKeyspace(base::KeyspaceId(7)),

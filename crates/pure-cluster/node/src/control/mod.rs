@@ -72,6 +72,7 @@ use metadata::member::{Listing, ListingState, Role};
 use metadata::state::Metadata;
 use metadata::state::change::Change;
 use metadata::users::Caller;
+use metadata::version::Standing;
 use model::Version;
 use model::servers::Server;
 pub use planner::ReplacementPolicy;
@@ -404,6 +405,14 @@ fn run_step(host: &mut ReplicaHost, now: Time, step: PlannerStep, out: &mut Vec<
         }
         PlannerStep::Monitor(nodes) => nodes.into_iter().for_each(|node| host.monitor(now, node)),
         PlannerStep::Note(note) => out.push(Action::Note(note)),
+    }
+}
+
+/// Proposes the migration, if one is pending and this node leads the metadata group.
+pub(crate) fn maybe_migrate(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
+    if host.standing == Standing::Migrating && host.groups.leads(GroupId::METADATA) {
+        let change = Change::Migrate { from: host.version, to: host.own.supported.newest };
+        announce(host, now, [change.encode()], out);
     }
 }
 

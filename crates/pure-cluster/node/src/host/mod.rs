@@ -47,6 +47,7 @@ use core::time::Duration;
 use journal::disk::DiskDone;
 use metadata::member::Role;
 use metadata::state::{LocalNode, Metadata};
+use metadata::version::Standing;
 use model::Version;
 use model::quota::Space;
 
@@ -60,6 +61,8 @@ pub(crate) struct ReplicaHost {
     /// The cluster version as of the last call to [`Self::follow_metadata`]. The actual version is
     /// never lower.
     pub(crate) version: Version,
+    /// What the node may do at that version.
+    pub(crate) standing: Standing,
     pub(crate) groups: Groups,
     pub(crate) factory: Factory,
     pub(crate) disk: Storage,
@@ -99,6 +102,7 @@ impl ReplicaHost {
             own,
             start_status: StartStatus::default(),
             version: Version::V1,
+            standing: Standing::Supported,
             groups,
             factory,
             disk,
@@ -326,14 +330,16 @@ impl ReplicaHost {
         self.groups.metadata()
     }
 
-    /// Fails if this build does not support the cluster version.
-    pub(crate) fn check_version(&self) -> Result<(), Unsupported> {
+    /// Updates the node's standing. Fails if it can neither run at the cluster version nor migrate.
+    pub(crate) fn check_version(&mut self) -> Result<(), Unsupported> {
         let (Some(metadata), Some(replica)) = (self.metadata(), self.groups.get(GroupId::METADATA))
         else {
             return Ok(());
         };
         let unapplied = || pending_changes_and_gaps(&replica.log, metadata.applied());
-        metadata.check_version(&self.own, replica.repairing.is_none().then(unapplied))
+        let unapplied = replica.repairing.is_none().then(unapplied);
+        self.standing = metadata.check_version(&self.own, unapplied)?;
+        Ok(())
     }
 
     /// Updates the cluster version and the rebuild reservation from the metadata. Halts the lane if
@@ -341,12 +347,13 @@ impl ReplicaHost {
     pub(crate) fn follow_metadata(&mut self, now: Time) {
         let Some(metadata) = self.groups.metadata() else { return };
         self.version = metadata.version();
+        let applied = metadata.applied();
         if let Err(why) = self.check_version() {
             self.halt = Some(Halt::Version(why));
         }
         // The entry that starts a shard recovery also triggers repairs, so the reservation cannot
         // wait for the next tick.
-        if metadata.applied() != self.disk.space.account.rebuild().as_of {
+        if applied != self.disk.space.account.rebuild().as_of {
             space::follow_rebuild(self, now);
         }
     }

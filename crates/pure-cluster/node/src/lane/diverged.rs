@@ -41,14 +41,18 @@ impl Lane {
     }
 }
 
-/// Rejects the event if it opens a watch or a client connection.
-pub(super) fn reject_opening(event: &Event, why: RequestError, out: &mut Vec<Action>) {
-    if let Event::Watch { key, .. } = event {
-        out.push(Action::Watch { key: *key, term: NO_TERM, event: WatchEvent::Error(why) });
-    }
-    if let Event::Client { id, input: ClientInput::Open(_) } = *event {
-        out.push(Action::Client { id, output: ClientOutput::Closed(CloseReason::Stopped) });
-    }
+/// Rejects the event if it opens a watch or a client connection, and returns whether it did.
+pub(super) fn reject_opening(event: &Event, why: RequestError, out: &mut Vec<Action>) -> bool {
+    out.push(match *event {
+        Event::Watch { key, .. } => {
+            Action::Watch { key, term: NO_TERM, event: WatchEvent::Error(why) }
+        }
+        Event::Client { id, input: ClientInput::Open(_) } => {
+            Action::Client { id, output: ClientOutput::Closed(CloseReason::Stopped) }
+        }
+        _ => return false,
+    });
+    true
 }
 
 /// Returns true if an isolated node must ignore this event. New watches and connections are
@@ -61,8 +65,8 @@ pub(super) fn ignores(event: &Event, out: &mut Vec<Action>) -> bool {
     )
 }
 
-/// Returns true if an isolated node serves this request. It serves only the requests that an
-/// operator needs to log in and check its status.
+/// Returns true if an isolated or migrating node serves this request. It serves only the requests
+/// that an operator needs to log in and check its status.
 pub(super) fn serves(request: &Request) -> bool {
     match &request.body {
         Body::Status | Body::Shards { .. } | Body::Load => true,

@@ -189,6 +189,12 @@ impl Lane {
         }
     }
 
+    /// Returns true if the node serves nobody until its cluster has been migrated.
+    #[must_use]
+    pub fn is_migrating(&self) -> bool {
+        self.host.standing == metadata::version::Standing::Migrating
+    }
+
     /// Returns true if the metadata group has a reachable leader, and this node has applied an
     /// entry from that leader.
     #[must_use]

@@ -198,7 +198,9 @@ impl Lane {
     }
 
     fn on_event(&mut self, now: Time, event: Event, out: &mut Vec<Action>) {
-        if self.is_isolated() && diverged::ignores(&event, out) {
+        if self.is_isolated() && diverged::ignores(&event, out)
+            || self.is_migrating() && diverged::reject_opening(&event, diverged::REJECTION, out)
+        {
             return;
         }
         let Self { host, watches, router, control, .. } = self;
@@ -408,11 +410,12 @@ impl Lane {
     /// Flushes the output of this turn as one WAL operation and one frame per connection.
     fn end_turn(&mut self, now: Time, out: &mut Vec<Action>) {
         let before = self.host.version;
+        let is_reported = self.lifecycle == Lifecycle::Ready || self.is_migrating();
         self.host.follow_metadata(now);
         if matches!(self.host.halt, Some(Halt::Version(_))) {
             return;
         }
-        if self.host.version > before && self.lifecycle == Lifecycle::Ready {
+        if self.host.version > before && is_reported {
             out.push(Action::Note(Note::VersionRaised(self.host.version)));
         }
         if self.host.memory.is_trim_due() {
@@ -459,8 +462,10 @@ impl Lane {
         if core::mem::replace(&mut self.default_leader, leader) != leader {
             out.push(Action::Note(Note::DefaultLeader(leader)));
         }
-        let is_intact =
-            self.may_vote() && !self.is_under_repair() && !self.host.start_status.is_fenced;
+        let is_intact = !self.is_migrating()
+            && self.may_vote()
+            && !self.is_under_repair()
+            && !self.host.start_status.is_fenced;
         self.readiness.update(&mut self.host, now, is_intact);
         if self.lifecycle == Lifecycle::Starting && self.is_ready() {
             self.lifecycle = Lifecycle::Ready;
@@ -477,7 +482,9 @@ impl Lane {
             true => replica.log.leader().is_some(),
             false => is_standby && self.default_leader.is_some(),
         };
-        !host.cannot_vote() && host.groups.iter().all(|(group, it)| is_led(group, it))
+        !self.is_migrating()
+            && !host.cannot_vote()
+            && host.groups.iter().all(|(group, it)| is_led(group, it))
     }
 
     /// Returns true if a client could notice that this node learns of a commit late.

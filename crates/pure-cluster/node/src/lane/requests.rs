@@ -39,7 +39,11 @@ impl Lane {
         mut request: Box<Request>,
         out: &mut Vec<Action>,
     ) {
-        if self.is_isolated() && !diverged::serves(&request) {
+        // The access check reads before a migration.
+        let is_own_read =
+            || Subrequests::is_subrequest(id) && matches!(request.body, Body::Read(_));
+        let is_closed = self.is_isolated() || self.is_migrating() && !is_own_read();
+        if is_closed && !diverged::serves(&request) {
             return self.host.requests.reject(id, diverged::REJECTION);
         }
         let Self { host, authorizer, router, subrequests, .. } = self;
@@ -233,6 +237,10 @@ impl Lane {
         control.rebuilds.tick(host, subrequests, now, out);
         revocations.tick(host, subrequests, now);
         self.access_check.tick(host, subrequests, now);
+        // A conflict must stop the node while the earlier release can still open its data.
+        if self.access_check.has_found_no_conflict(host) {
+            crate::control::maybe_migrate(host, now, out);
+        }
         self.run_subrequests(now, out);
     }
 

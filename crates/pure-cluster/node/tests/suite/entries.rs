@@ -273,6 +273,7 @@ fn golden_metadata_entries_are_unchanged() {
         Change::Bootstrap(Bootstrap::new("t", ProtocolKind::Raft, &[spec]).unwrap()),
         Change::Publish { node, client_urls: urls(), supported },
         Change::RaiseVersion(Version(2)),
+        Change::Migrate { from: Version(1), to: Version(4) },
         Change::Identify(ClusterIdentity(7)),
         Change::RememberAcls(model::acl_memory::SeenAcls { group, index: Index(3), denies: true }),
         Change::Unresponsive { node, on: true },

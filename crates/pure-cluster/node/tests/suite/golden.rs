@@ -1,5 +1,5 @@
-//! Tests that every later build can open the data directories of every release, once they have been
-//! upgraded to a supported version.
+//! Tests that every later build can open the data directories of every release. Those that are too
+//! old for a rolling upgrade are migrated, which [`crate::migration`] tests further.
 //!
 //! Directories from before the first release are rejected and left unchanged. See
 //! [`crate::harness::fixtures`] for how the fixtures are generated.
@@ -19,15 +19,17 @@ use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use model::contract::Response as _;
 use node::event::{
     Body, Forbidden, MemberChange, Request, Response, ServiceResponse, StateQuery, Supported,
-    Unsupported, Version,
+    Version,
 };
-use node::lane::boot::{BootError, BootOptions, ProtocolKind, boot};
+use node::lane::boot::{BootOptions, ProtocolKind, boot};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 use zookeeper::{Acl, Attachment, Mode, Outcome, permission};
 
-const NODES: [&str; 3] = ["a", "b", "c"];
+pub(crate) const NODES: [&str; 3] = ["a", "b", "c"];
+/// The releases whose directories need a migration, with their cluster versions.
+pub(crate) const TOO_OLD: [(&str, Version); 2] = [("0.1", Version::V1), ("0.2", Version::V2)];
 /// The keys written through each API. Each key's value is its name.
 const KEYS: [&str; 8] = ["/0", "/1", "/2", "/3", "/4", "/5", "/6", "/7"];
 
@@ -88,6 +90,11 @@ fn write_to_all_apis(cluster: &mut Cluster, at: usize, key: &'static str) {
     let write =
         zookeeper::Command::Write { session, credentials: [].into(), time_ms: 0, transactions };
     query_zookeeper(cluster, at, Body::Write(write.into()));
+}
+
+/// Asserts that a node serves everything that the fixtures hold.
+pub(crate) fn assert_whole(cluster: &mut Cluster, at: usize) {
+    KEYS.into_iter().for_each(|key| assert_in_all_apis(cluster, at, key));
 }
 
 fn assert_in_all_apis(cluster: &mut Cluster, at: usize, key: &'static str) {
@@ -174,27 +181,27 @@ fn one_of_each_kind(frames: &[Bytes]) -> Vec<Vec<u8>> {
 }
 
 /// Returns options for opening the stored directories, which record their own protocol.
-fn stored_options(name: &str, seed: u64) -> BootOptions {
+pub(crate) fn stored_options(name: &str, seed: u64) -> BootOptions {
     BootOptions { protocol: None, ..options(name, seed) }
 }
 
-fn open(disks: Vec<MemoryDisk>) -> Cluster {
+pub(crate) fn open(disks: Vec<MemoryDisk>) -> Cluster {
     Cluster::with(disks, stored_options)
 }
 
-fn load_all(release: &str) -> Vec<MemoryDisk> {
+pub(crate) fn load_all(release: &str) -> Vec<MemoryDisk> {
     NODES.map(|name| load(&folder(release).join(name))).into()
 }
 
-fn wait(cluster: &mut Cluster) {
+pub(crate) fn wait(cluster: &mut Cluster) {
     let end = cluster.now + Duration::from_secs(3);
     cluster.run(|it| it.now >= end);
 }
 
-/// Runs the directories of release 0.1 with the versions that release 0.2 supports.
+/// Runs the directories of release 0.1 at their own version, so that a test can add to them.
 pub(crate) fn at_version_1() -> Cluster {
     let mut cluster = Cluster::with(load_all("0.1"), |name, seed| BootOptions {
-        supported: Supported { oldest: Version::V1, newest: Version::V2 },
+        supported: Supported { oldest: Version::V1, newest: Version::V1 },
         // A node that joins has no directory from which to learn the protocol.
         protocol: Some(ProtocolKind::Raft),
         ..stored_options(name, seed)
@@ -203,13 +210,18 @@ pub(crate) fn at_version_1() -> Cluster {
     cluster
 }
 
-/// Raises the cluster version and restarts the nodes with this build. Their metadata checkpoints
-/// are still at version 1.
-pub(crate) fn finish_upgrade(mut cluster: Cluster) -> Cluster {
-    let raise = Body::ChangeMembers(MemberChange::RaiseVersion(Version::V2));
-    assert!(matches!(cluster.execute(0, as_administrator(raise)), Response::Members(_)));
+pub(crate) fn consenting(name: &str, seed: u64) -> BootOptions {
+    BootOptions { may_migrate: true, ..stored_options(name, seed) }
+}
+
+/// Migrates the directories, and restarts the nodes without the consent. Their metadata checkpoints
+/// are still at the old version.
+pub(crate) fn migrated(disks: Vec<MemoryDisk>) -> Cluster {
+    let mut cluster = Cluster::with(disks, consenting);
     wait(&mut cluster);
-    open(cluster.disks)
+    let mut cluster = open(cluster.disks);
+    wait(&mut cluster);
+    cluster
 }
 
 fn bootstrap_acls(cluster: &mut Cluster) {
@@ -233,20 +245,6 @@ fn assert_closed(cluster: &mut Cluster, is_closed: bool) {
 }
 
 #[test]
-fn a_directory_at_version_1_is_rejected_and_left_unchanged() {
-    let contents = |disk: &MemoryDisk| {
-        Vec::from_iter(disk.contents().map(|(name, it)| (name.to_string(), it.to_vec())))
-    };
-    for (mut disk, name) in load_all("0.1").into_iter().zip(NODES) {
-        let before = contents(&disk);
-        let error = boot(&mut disk, &stored_options(name, 1), Time::ZERO).err();
-        let why = Unsupported { cluster: Version::V1, supported: Supported::BUILD };
-        assert_eq!(error, Some(BootError::Version(why)));
-        assert!(contents(&disk) == before, "the directory of {name} has changed");
-    }
-}
-
-#[test]
 fn a_node_that_joins_a_cluster_at_version_1_stops() {
     let mut cluster = at_version_1();
     let add = MemberChange::Add { peer_urls: vec!["http://d:2380".into()], learner: true };
@@ -259,7 +257,7 @@ fn a_node_that_joins_a_cluster_at_version_1_stops() {
 }
 
 #[test]
-fn acls_from_version_1_close_an_upgraded_and_a_recovered_cluster() {
+fn acls_from_version_1_close_a_migrated_and_a_recovered_cluster() {
     for has_acls in [false, true] {
         let mut old = at_version_1();
         if has_acls {
@@ -267,8 +265,8 @@ fn acls_from_version_1_close_an_upgraded_and_a_recovered_cluster() {
         }
         let (mut recovered, _) = rescued(&mut old, &[0, 1]);
         assert_closed(&mut recovered, has_acls);
-        assert_eq!(recovered.status(0).version.cluster, Version::V2);
-        let mut upgraded = finish_upgrade(old);
+        assert_eq!(recovered.status(0).version.cluster, Version::OLDEST);
+        let mut upgraded = migrated(old.disks);
         assert_closed(&mut upgraded, has_acls);
     }
 }
@@ -279,8 +277,9 @@ fn golden_directories_open_and_contain_all_acknowledged_writes() {
         make(&folder);
     }
     for release in releases() {
+        let is_old = TOO_OLD.iter().any(|it| it.0 == release);
         let mut cluster =
-            if release == "0.1" { finish_upgrade(at_version_1()) } else { open(load_all(release)) };
+            if is_old { migrated(load_all(release)) } else { open(load_all(release)) };
         for node in cluster.nodes.iter().flatten() {
             for group in (0..4).map(GroupId) {
                 let report = &node.report;
@@ -288,17 +287,10 @@ fn golden_directories_open_and_contain_all_acknowledged_writes() {
                 assert!(!report.contains("damaged"), "{report}");
             }
         }
-        for at in 0..3 {
-            KEYS.into_iter().for_each(|key| assert_in_all_apis(&mut cluster, at, key));
-        }
+        (0..3).for_each(|at| assert_whole(&mut cluster, at));
         assert_eq!(revision(&cluster.put(1, "after", "4")).0, KEYS.len() as u64 + 2);
         let version = cluster.status(0).version.cluster;
-        let stored = match release {
-            "0.1" | "0.2" => Version::V2,
-            "0.3" => Version::V3,
-            _ => Version::V4,
-        };
-        assert_eq!(version, stored, "the directories of {release} keep their version");
+        assert_eq!(version, if release == "0.3" { Version::V3 } else { Version::V4 }, "{release}");
         assert!(cluster.status(0).identity.is_some());
     }
 }

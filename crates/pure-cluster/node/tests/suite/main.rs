@@ -35,6 +35,7 @@ mod many_shards;
 mod matrix;
 mod members;
 mod memory;
+mod migration;
 mod moves;
 mod placement;
 mod positions;

@@ -344,8 +344,8 @@ fn assert_rejects_damaged_log(mut cluster: Cluster) {
 
 /// The repair starts from a version 1 checkpoint, without the entry that raised the version.
 #[test]
-fn a_node_of_an_upgraded_cluster_repairs_its_log() {
-    let mut cluster = crate::golden::finish_upgrade(crate::golden::at_version_1());
+fn a_node_of_a_migrated_cluster_repairs_its_log() {
+    let mut cluster = crate::golden::migrated(crate::golden::load_all("0.1"));
     crate::scaling::wait(&mut cluster, core::time::Duration::from_secs(3));
     cluster.kill(2);
     damage_log(&mut cluster.disks[2]);
@@ -354,5 +354,5 @@ fn a_node_of_an_upgraded_cluster_repairs_its_log() {
     cluster.run(|it| it.nodes[2].as_ref().is_none_or(|it| !it.lane.is_under_repair()));
     crate::scaling::wait(&mut cluster, core::time::Duration::from_secs(3));
     assert_eq!(cluster.unsupported, []);
-    assert_eq!(cluster.status(2).version.cluster, model::Version::V2);
+    assert_eq!(cluster.status(2).version.cluster, model::Version::NEWEST);
 }

@@ -259,12 +259,12 @@ fn a_node_of_the_old_release_cannot_join_an_upgraded_cluster() {
 }
 
 #[test]
-fn a_release_cannot_be_skipped() {
+fn a_rolling_upgrade_cannot_skip_a_release() {
     let mut cluster = old_cluster();
     restart(&mut cluster, 2, AFTER_NEW);
     let why = Unsupported { cluster: OLD.newest, supported: AFTER_NEW };
     assert_eq!(cluster.unsupported, [(2, why)]);
-    assert!(why.to_string().contains("try: start this member with the previous release"));
+    assert!(why.to_string().contains("TRIMARAN_MIGRATE_DATA"));
 }
 
 #[test]

@@ -22,6 +22,7 @@ use base::codec::encode;
 use base::{Lsn, NodeId, Time, invariant, mutant};
 use core::time::Duration;
 use metadata::token::ClusterToken;
+use metadata::version::Version;
 use model::servers::is_wildcard;
 use moving::{MoveDecision, PeerResponse, PendingMove, ProbeResult};
 pub use newcomers::admission_hint;
@@ -620,6 +621,10 @@ impl RunningMember {
         if !self.is_same_cluster(cx, other) {
             return Err(LinkRejection::OtherIdentity);
         }
+        // Such a peer must neither receive the migration entry nor lead this node.
+        if self.view.is_migrating && other.newest_version < Version::NEWEST.0.into() {
+            return Err(LinkRejection::EarlierRelease);
+        }
         let announcement = other.announcement();
         let takes_identity = cx.record.identity.is_none() && other.identity().is_some();
         let is_member = |it: &Announcement| {
@@ -651,6 +656,10 @@ impl RunningMember {
     pub(crate) fn problems(&self, cx: &StartContext) -> Vec<StartProblem> {
         let mut problems = self.peers.problems(cx);
         problems.extend(newcomers::v1_problems(&self.view));
+        problems.extend(self.view.is_migrating.then(|| StartProblem {
+            what: "this member serves no clients until the cluster has been migrated".into(),
+            hint: "start a majority of the voters with this release and --migrate-data".into(),
+        }));
         match self.too_few_configured(cx) {
             Some(problem) => problems.push(problem),
             None => problems

@@ -42,6 +42,8 @@ pub enum LinkRejection {
     OtherProcess,
     /// This node is the only member of its cluster.
     Standalone,
+    /// The peer's release is too old to take part in this cluster or in its migration.
+    EarlierRelease,
 }
 
 impl fmt::Display for LinkRejection {
@@ -58,6 +60,10 @@ impl fmt::Display for LinkRejection {
             }
             Self::OtherProcess => "another process is already running as that member",
             Self::Standalone => "this server is the only member of its cluster",
+            Self::EarlierRelease => {
+                "the peer runs an earlier release; restart it with this release and \
+                 TRIMARAN_MIGRATE_DATA=true"
+            }
         })
     }
 }

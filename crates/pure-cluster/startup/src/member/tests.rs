@@ -32,6 +32,7 @@ fn empty_member(cx: &mut StartContext) -> RunningMember {
         identity: None,
         protocol: Default::default(),
         version: metadata::version::Version::V1,
+        is_migrating: false,
         may_have_users: false,
         may_have_acls: false,
         is_current: false,
@@ -61,6 +62,21 @@ fn first_identity_received_from_a_peer_excludes_all_others() {
         matches!(cx.out[..], [StartAction::Relink]),
         "existing connections must be checked again"
     );
+}
+
+#[test]
+fn a_migrating_member_only_connects_to_its_own_release() {
+    let mut cx = context();
+    let mut member = empty_member(&mut cx);
+    let own_release = cx.introduction();
+    member.view.is_migrating = true;
+    for is_dialled in [true, false] {
+        let earlier = member.on_link(&mut cx, &Introduction::default(), is_dialled);
+        assert_eq!(earlier, Err(LinkRejection::EarlierRelease));
+        assert_eq!(member.on_link(&mut cx, &own_release, is_dialled), Ok(()));
+    }
+    member.view.is_migrating = false;
+    assert_eq!(member.on_link(&mut cx, &Introduction::default(), true), Ok(()));
 }
 
 #[test]

@@ -60,9 +60,7 @@
 //! round, and would not reveal a lost promise to `(5, E)` while the replica follows the lower
 //! `(5, A)`. Proposers normally use different rounds, but they can pick the same one while they
 //! disagree about the voters. An acceptor therefore promises each round to only one proposer, so a
-//! round has at most one winner, as in Raft. Acceptors that still run release 0.2 do not follow
-//! this rule. Until they are upgraded, a repair that coincides with a membership change and two
-//! rival proposers is not blocked, and can lose a committed entry.
+//! round has at most one winner, as in Raft.
 //!
 //! The `last` index in a leader's report includes slots that are accepted but not yet chosen. It
 //! covers the slots that the leader inherited in phase 1, and all that it has proposed since. The

@@ -61,8 +61,7 @@
 //! promised `(5, A)` may later promise the higher `(5, E)`, so both proposers can complete phase 1.
 //! Here, it rejects the second `Prepare` with `Nack`, and that proposer retries in a later round. A
 //! round therefore has at most one winner, like a Raft term. [Log repair](crate::repair) depends on
-//! this, because it compares only rounds. Acceptors that still run release 0.2 do not follow this
-//! rule.
+//! this, because it compares only rounds.
 //!
 //! ## Stale entries
 //!

@@ -19,9 +19,9 @@ impl Version {
     pub const V3: Self = Self(3);
     /// The formats of release 0.4.
     pub const V4: Self = Self(4);
-    /// The oldest version that this build can run at. A data directory at a lower version does not
-    /// open, so raising this requires a migration for the versions that it leaves behind.
-    pub const OLDEST: Self = Self::V2;
+    /// The oldest version at which this build serves clients, which is that of the previous
+    /// release. A cluster at a lower version is migrated first.
+    pub const OLDEST: Self = Self::V3;
     /// The newest version that this build supports.
     pub const NEWEST: Self = Self::V4;
     /// The version after [`Version::NEWEST`]. Only used by upgrade tests.

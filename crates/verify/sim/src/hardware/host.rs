@@ -451,6 +451,7 @@ fn options(params: &Params, node: usize) -> BootOptions {
         access: Default::default(),
         client_urls: vec![client_url(node)],
         supported: Supported::BUILD,
+        may_migrate: false,
         timing: Timing { heartbeat: params.heartbeat, election: params.election },
         request_timeout: params.request_timeout,
         quota: params.quota,

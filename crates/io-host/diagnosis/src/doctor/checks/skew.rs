@@ -3,8 +3,7 @@
 use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Finding, Found, Severity};
 use crate::doctor::metrics::Clock;
-use crate::upgrade::{FINISH, Upgrade};
-use proto::trimaranpb::exposure::Level;
+use crate::upgrade::{FINISH, OLDEST, Upgrade};
 use std::collections::BTreeMap;
 
 /// The maximum acceptable clock skew. Synchronized clocks differ by only milliseconds.
@@ -50,8 +49,7 @@ pub(super) fn versions(cluster: &ClusterFacts) -> Found {
     Some(vec![Severity::Notice.finding(problem, impact, hint)])
 }
 
-/// Reports an upgrade that was started but not finished, and anything that must change before the
-/// members can be upgraded to this release.
+/// Reports an upgrade that was started but not finished, or a cluster that is too old for one.
 ///
 /// A dry run of a command line cannot detect the latter, because it is recorded in the cluster's
 /// metadata rather than in a member's configuration.
@@ -66,50 +64,25 @@ pub(super) fn upgrade(cluster: &ClusterFacts) -> Found {
         };
         Severity::Notice.finding(upgrade.to_string(), impact, hint)
     });
-    let obstacles = [version_1(upgrade), anonymous_etcd(cluster), disabled_auth(cluster, upgrade)];
-    Some(obstacles.into_iter().chain([finding]).flatten().collect())
+    Some(too_old(upgrade).or(finding).into_iter().collect())
 }
 
-/// Reports a cluster that is still at the version of release 0.1.
-fn version_1(upgrade: &Upgrade) -> Option<Finding> {
-    let problem = "cluster version 1 is no longer supported";
+/// Reports a cluster whose version is too old for a rolling upgrade to this release.
+fn too_old(upgrade: &Upgrade) -> Option<Finding> {
+    let problem = format!("cluster version {} is too old for a rolling upgrade", upgrade.current);
     let impact = "members that are restarted with this release will fail to start";
-    let hint = format!("upgrade all members to 0.2 first, then run: {FINISH}");
-    (upgrade.current == 1).then(|| Severity::Critical.finding(problem, impact, hint))
-}
-
-/// Reports a closed cluster whose members still serve anonymous etcd clients, as release 0.2 can.
-/// This is only a warning, because the cluster may not have any such clients.
-fn anonymous_etcd(cluster: &ClusterFacts) -> Option<Finding> {
-    let mut reports = cluster.health.cluster_status.as_ref()?.exposures.values();
-    let is_allowed = cluster.health.has_users != Some(true)
-        && reports.any(|it| it.enforced() == Level::ClosedExceptEtcd);
-    let problem = "the cluster is closed, but still serves anonymous etcd clients";
-    let impact = "upgraded members will reject those clients or fail to start";
-    let hint = "if you store etcd keys, enable users first; see docs/operate/upgrade-from-0.2.md";
-    is_allowed.then(|| Severity::Warning.finding(problem, impact, hint))
-}
-
-/// Reports a cluster in which `--root-password-file` has no effect. Release 0.2 ignored the flag
-/// there, but this release refuses to start. Members do not report whether they have the flag, so
-/// this is only a warning, and it ends once all of them have been upgraded.
-fn disabled_auth(cluster: &ClusterFacts, upgrade: &Upgrade) -> Option<Finding> {
-    let auth = cluster.auth_status.as_ref()?;
-    let has_old_member = upgrade.current < 3 && (upgrade.target < 3 || !upgrade.awaited.is_empty());
-    // The auth revision starts at 1, and increases with every change to a user or role.
-    let is_affected = has_old_member && !auth.enabled && auth.auth_revision > 1;
-    let problem = "authentication is disabled, but users or roles have been modified";
-    let impact = "members that have --root-password-file will fail to start after the upgrade";
-    let hint = "if any member has that flag, remove it or enable users; see docs/operate/upgrade-from-0.2.md";
-    is_affected.then(|| Severity::Warning.finding(problem, impact, hint))
+    let hint = if upgrade.target >= OLDEST && upgrade.awaited.is_empty() {
+        FINISH
+    } else {
+        "stop all members and migrate the data; see docs/operate/upgrade-from-0.2.md"
+    };
+    (upgrade.current < OLDEST).then(|| Severity::Critical.finding(problem, impact, hint))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::doctor::facts::tests::{cluster, nodes};
-    use proto::etcdserverpb::AuthStatusResponse;
-    use proto::trimaranpb::Exposure;
 
     fn with(reported: &[(f64, f64)]) -> Found {
         let mut cluster = cluster(nodes(reported.len() as u64));
@@ -133,53 +106,19 @@ mod tests {
         let mut cluster = cluster(nodes(3));
         assert_eq!(upgrade(&cluster), Some(Vec::new()));
         cluster.health.upgrade =
-            Some(Upgrade { current: 2, target: 3, awaited: vec!["n2".into()] });
+            Some(Upgrade { current: 3, target: 4, awaited: vec!["n2".into()] });
         let hint = "upgrade or remove n2, then run: trimaran upgrade finish";
         assert_eq!(upgrade(&cluster).unwrap()[0].hint, hint);
     }
 
     #[test]
-    fn cluster_version_1_is_critical() {
-        let mut cluster = cluster(nodes(3));
-        cluster.health.upgrade = Some(Upgrade { current: 1, target: 1, awaited: Vec::new() });
-        assert_eq!(upgrade(&cluster).unwrap()[0].severity, Severity::Critical);
-    }
-
-    #[test]
-    fn anonymous_etcd_access_is_reported_until_users_are_enabled() {
-        let mut cluster = cluster(nodes(3));
-        let exposure = Exposure { enforced: Level::ClosedExceptEtcd.into(), ..Default::default() };
-        cluster.health.cluster_status.as_mut().unwrap().exposures.insert(1, exposure);
-        assert_eq!(upgrade(&cluster).unwrap()[0].severity, Severity::Warning);
-        cluster.health.has_users = Some(true);
-        assert_eq!(upgrade(&cluster), Some(Vec::new()));
-    }
-
-    #[test]
-    fn disabled_authentication_is_reported_until_all_members_are_upgraded() {
-        let is_reported = |enabled, auth_revision, target, awaited: &[&str]| {
+    fn a_version_that_is_too_old_is_critical_and_names_the_next_step() {
+        for (current, target, hint) in [(1, 1, "migrate"), (2, 2, "migrate"), (2, 3, FINISH)] {
             let mut cluster = cluster(nodes(3));
-            cluster.auth_status = Some(AuthStatusResponse { header: None, enabled, auth_revision });
-            let awaited = awaited.iter().map(ToString::to_string).collect();
-            cluster.health.upgrade = Some(Upgrade { current: 2, target, awaited });
-            upgrade(&cluster).unwrap().iter().any(|it| it.impact.contains("--root-password-file"))
-        };
-        assert!(is_reported(false, 4, 2, &[]));
-        assert!(is_reported(false, 4, 3, &["n2"]));
-        assert!(!is_reported(false, 4, 3, &[]), "all members have been upgraded");
-        assert!(!is_reported(false, 1, 2, &[]), "the flag can still enable authentication");
-        assert!(!is_reported(true, 4, 2, &[]));
-    }
-
-    #[test]
-    fn disabled_authentication_is_not_reported_during_an_upgrade_from_version_3() {
-        let mut cluster = cluster(nodes(3));
-        cluster.auth_status =
-            Some(AuthStatusResponse { header: None, enabled: false, auth_revision: 4 });
-        cluster.health.upgrade =
-            Some(Upgrade { current: 3, target: 4, awaited: vec!["n2".into()] });
-        let severities: Vec<_> = upgrade(&cluster).unwrap().iter().map(|it| it.severity).collect();
-        assert_eq!(severities, [Severity::Notice]);
+            cluster.health.upgrade = Some(Upgrade { current, target, awaited: Vec::new() });
+            let [finding] = &upgrade(&cluster).unwrap()[..] else { panic!("one finding") };
+            assert!(finding.severity == Severity::Critical && finding.hint.contains(hint));
+        }
     }
 
     #[test]

@@ -9,6 +9,8 @@ use metadata::version::{NodeVersions, Version};
 use node::event::{self, Body, MemberChange, MemberError, StateQuery};
 use proto::trimaranpb as wire;
 
+const _: () = assert!(diagnosis::upgrade::OLDEST == Version::OLDEST.0 as u32);
+
 pub(crate) async fn status(
     dispatcher: &Dispatcher,
     call: &Call,

@@ -239,6 +239,7 @@ const fn may_add_risk(change: &Change) -> bool {
         | Change::Identify(_)
         | Change::Publish { .. }
         | Change::RaiseVersion(_)
+        | Change::Migrate { .. }
         | Change::Incarnation { .. }
         | Change::Join(_)
         | Change::Arrive(_)

@@ -9,7 +9,7 @@
 use crate::member::MemberError;
 use crate::state::change::Change;
 use crate::state::{LocalNode, Metadata};
-use crate::version::{NodeVersions, Supported, Unsupported, Version, VersionReport};
+use crate::version::{NodeVersions, Standing, Supported, Unsupported, Version, VersionReport};
 use alloc::string::String;
 use base::NodeId;
 
@@ -50,8 +50,7 @@ impl Metadata {
         self.readers().filter(|node| !supports(*node)).count()
     }
 
-    /// Returns an error if this node must stop because its release does not support the cluster
-    /// version.
+    /// Returns what this node may do at the cluster version, or an error if it must stop.
     ///
     /// Whether the version is too old is decided as of the end of the log, because an upgraded
     /// cluster can have a checkpoint from before the upgrade. `unapplied` yields the changes that
@@ -61,35 +60,41 @@ impl Metadata {
         &self,
         own: &LocalNode,
         unapplied: Option<impl Iterator<Item = Option<Change>>>,
-    ) -> Result<(), Unsupported> {
+    ) -> Result<Standing, Unsupported> {
         let mut version = self.versions.cluster;
         if let Some(version) = version.filter(|it| *it >= own.supported.oldest) {
-            return own.supported.check(version);
+            return own.supported.check(version).map(|()| Standing::Supported);
         }
-        let Some(unapplied) = unapplied else { return Ok(()) };
         // A new node replays versions that the cluster left long ago. It is only known to have
         // caught up once it sees the entry that registers its own disk, with no gaps before that
         // entry.
-        let mut registered = self.members.incarnation(own.me);
+        let mut registered = self.members.incarnation(own.me).filter(|_| unapplied.is_some());
         let mut has_gap = false;
-        for change in unapplied {
+        let mut has_consent = own.may_migrate;
+        for change in unapplied.into_iter().flatten() {
             match change {
                 None => has_gap = true,
                 Some(Change::Publish { supported, .. }) => {
                     version = version.or(Some(supported.newest));
                 }
                 Some(Change::RaiseVersion(raised)) => version = version.max(Some(raised)),
+                // The entry may never commit, but it shows that the operator has consented.
+                Some(Change::Migrate { .. }) => has_consent = true,
                 Some(Change::Incarnation { node, incarnation }) if node == own.me && !has_gap => {
                     registered = registered.or(Some(incarnation));
                 }
                 Some(_) => {}
             }
         }
-        match version.filter(|it| *it < own.supported.oldest) {
-            Some(version) if registered == Some(own.owner.incarnation) => {
-                own.supported.check(version)
+        match version {
+            Some(cluster) if cluster >= own.supported.oldest => Ok(Standing::Supported),
+            // This includes a node that has lost its data, which could otherwise connect to the
+            // earlier release, and then migrate a cluster that is still running.
+            _ if has_consent => Ok(Standing::Migrating),
+            Some(cluster) if registered == Some(own.owner.incarnation) => {
+                Err(Unsupported { cluster, supported: own.supported })
             }
-            _ => Ok(()),
+            _ => Ok(Standing::Supported),
         }
     }
 
@@ -111,10 +116,26 @@ impl Metadata {
             if self.count_unsupporting(version) > 0 {
                 return Err(MemberError::NotUpgraded);
             }
+            self.advance_to(version);
+        }
+        Ok(())
+    }
+
+    /// Raises the cluster version without waiting for the members that are down. Does nothing if
+    /// the version has changed since the entry was proposed, because the cluster may then be in a
+    /// rolling upgrade that the operator can still roll back.
+    pub(in crate::state) fn migrate(&mut self, from: Version, to: Version) {
+        if self.versions.cluster == Some(from) {
+            self.advance_to(to);
+        }
+    }
+
+    /// Raises the version of the cluster to at least `version`.
+    fn advance_to(&mut self, version: Version) {
+        if self.version() < version {
             self.access.inherits_protection = self.is_protected_by_data();
             self.versions.cluster = Some(version);
         }
-        Ok(())
     }
 
     /// Closes a restored or recovered cluster whose data was protected by users or settings that
@@ -124,12 +145,11 @@ impl Metadata {
         self.access.users.close(crate::protection::Protection::Closed);
     }
 
-    /// Upgrades a recovered cluster from version 1 to version 2, because it could not start
-    /// otherwise. Its only member supports version 2.
-    pub(in crate::state) fn leave_version_1(&mut self) {
-        if self.versions.cluster == Some(Version::V1) {
-            self.access.inherits_protection = self.is_protected_by_data();
-            self.versions.cluster = Some(Version::V2);
+    /// Raises a recovered cluster to a version that its only member supports, so that it starts
+    /// without a migration.
+    pub(in crate::state) fn leave_old_versions(&mut self) {
+        if self.versions.cluster.is_some() {
+            self.advance_to(Version::OLDEST);
         }
     }
 

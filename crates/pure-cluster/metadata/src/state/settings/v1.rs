@@ -39,9 +39,9 @@ impl Metadata {
         self.access.inherits_protection = old.is_protected_by_data();
         self.access.acls = old.access.inherited_acls(&old.keyspaces);
         if old.keyspaces.all().any(|it| it.service.has_acls()) || self.access.is_restricted() {
-            // Use at least version 2. The version 1 format cannot store a protection level or the
-            // ACL state, and any ACLs in the data would close the cluster.
-            self.versions.cluster = Some(old.version().max(Version::V2));
+            // Without a version, the metadata cannot store a protection level or the ACL state,
+            // and any ACLs in the data would close the cluster.
+            self.versions.cluster = Some(old.version().max(Version::OLDEST));
         }
     }
 }

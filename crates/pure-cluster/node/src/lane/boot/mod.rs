@@ -147,6 +147,8 @@ pub struct BootOptions {
     /// The cluster versions that this node supports. This is [`Supported::BUILD`], except in
     /// upgrade tests.
     pub supported: Supported,
+    /// Whether the operator has consented to migrating a cluster that is below those versions.
+    pub may_migrate: bool,
     /// The heartbeat interval and election timeout.
     pub timing: Timing,
     /// The maximum time that a request may take.
@@ -483,6 +485,7 @@ fn assemble(
         client_urls: options.client_urls.clone(),
         new_peer_urls: Vec::new(),
         supported: options.supported,
+        may_migrate: options.may_migrate,
         bootstrap,
         proposed_identity: base::ClusterIdentity(prng.next().max(1)),
         servers: options.servers.clone(),

@@ -29,11 +29,18 @@ use model::Version;
 pub(crate) struct AccessCheck {
     config: AccessConfig,
     is_reading: bool,
+    /// True if the check only waits for the driver to create `root`.
+    awaits_root: bool,
 }
 
 impl AccessCheck {
     pub(crate) const fn new(config: AccessConfig) -> Self {
-        Self { config, is_reading: false }
+        Self { config, is_reading: false, awaits_root: false }
+    }
+
+    /// Returns true if the check has passed, or will pass once the node accepts writes.
+    pub(crate) const fn has_found_no_conflict(&self, host: &ReplicaHost) -> bool {
+        host.own.protection.is_some() || self.awaits_root
     }
 
     /// Starts the reads, or retries them after a failure. Runs once per heartbeat interval.
@@ -83,6 +90,7 @@ impl AccessCheck {
             }
             // The read failed, or the driver has not created `root` yet.
             _ => {
+                self.awaits_root = matches!(response, Response::Users(Ok(_)));
                 self.is_reading = false;
                 return;
             }
@@ -102,7 +110,7 @@ impl AccessCheck {
         let is_closed = |users: &Users| match users.protection() {
             _ if users.enabled() => true,
             Protection::Open => false,
-            // A member running release 0.2 may still serve etcd clients at this level.
+            // Etcd clients may have relied on this level until the migration.
             Protection::ClosedExceptEtcd => host.version >= Version::V3,
             Protection::Closed => true,
         };

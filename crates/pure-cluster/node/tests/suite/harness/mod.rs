@@ -56,6 +56,7 @@ pub(crate) fn options(name: &str, seed: u64) -> BootOptions {
         access: Default::default(),
         client_urls: vec![format!("http://{name}:2379")],
         supported: Supported::BUILD,
+        may_migrate: false,
         timing: Timing {
             heartbeat: Duration::from_millis(50),
             election: Duration::from_millis(500),

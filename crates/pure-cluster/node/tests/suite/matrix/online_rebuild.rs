@@ -263,7 +263,7 @@ fn a_cancelled_copy_frees_its_recorded_changes_and_does_not_extend_leases() {
 #[test]
 fn a_cluster_at_version_2_pauses_writes_for_the_whole_copy() {
     let site = &mut Site::bootstrapped_with(3, |name, seed| BootOptions {
-        supported: Supported { newest: Version::V2, ..Supported::BUILD },
+        supported: Supported { oldest: Version::V2, newest: Version::V2 },
         ..site_options(name, seed)
     });
     begin(site, Keyspace::ManyShards);

@@ -49,6 +49,7 @@ mod flags;
 mod flow_control;
 mod gateway;
 mod golden;
+mod golden_cluster;
 mod harness;
 mod hosts;
 mod identity;

@@ -39,10 +39,10 @@ impl Lane {
         mut request: Box<Request>,
         out: &mut Vec<Action>,
     ) {
-        // The access check reads before a migration.
-        let is_own_read =
+        // The access checks of this node and its peers read before a migration.
+        let is_node_read =
             || Subrequests::is_subrequest(id) && matches!(request.body, Body::Read(_));
-        let is_closed = self.is_isolated() || self.is_migrating() && !is_own_read();
+        let is_closed = self.is_isolated() || self.is_migrating() && !is_node_read();
         if is_closed && !diverged::serves(&request) {
             return self.host.requests.reject(id, diverged::REJECTION);
         }

@@ -141,7 +141,7 @@ impl SmallDisks {
         let found = self.cli(&format!("--keyspace {keyspace} get none -w json")).ok();
         let found: serde_json::Value = serde_json::from_str(&found).unwrap();
         let revision = &found["header"]["revision"];
-        let output = self.cli(&format!("--keyspace {keyspace} compaction {revision}"));
+        let output = self.cli(&format!("--keyspace {keyspace} ctl compaction {revision}"));
         // A dev cluster has a retention period, so it compacts automatically when its disks are
         // full.
         assert!(output.code == Some(0) || output.err.contains("has been compacted"), "{output:?}");

@@ -112,7 +112,7 @@ impl Trial {
         let before = data::cluster_state(site).await;
         let held = HeldCalls::begin(site).await;
         for keyspace in keyspaces {
-            let line = format!("keyspace {line} {keyspace}");
+            let line = format!("{line} {keyspace}");
             let command = site.at_socket(FIRST_MEMBER, &line);
             let change = || drop(output(command, &[]).ok());
             sweep::race(site, &Entrance::all(site), &line, findings, change).await;
@@ -128,7 +128,10 @@ impl Trial {
         let last = *self.site.ids.groups.iter().max().unwrap();
         self.site.ids.groups.extend((last + 1..).take(keyspaces.len()));
         let held = self
-            .change_keyspaces("restore --yes --lock-delay=1h --from=closed.snap", &keyspaces)
+            .change_keyspaces(
+                "recover keyspace --yes --lock-delay=1h --from=closed.snap",
+                &keyspaces,
+            )
             .await;
         data::plant(&mut self.site).await;
         self.finish(held, "the restore").await;
@@ -153,7 +156,7 @@ impl Trial {
         // The third member has the same listeners as the second.
         let mut entrances = Entrance::all(&self.site);
         entrances.retain(|it| it.listener.process != "n3");
-        let held = self.change_keyspaces("remove --yes", &self.site.way.keyspaces()).await;
+        let held = self.change_keyspaces("keyspace remove --yes", &self.site.way.keyspaces()).await;
         self.finish(held, "the removal").await;
         self.sweep(&entrances, "removed", Scope::Disturbed).await;
     }

@@ -37,6 +37,7 @@ const ROUTES: &[Routes] = &[
         GET /v1/status/peers
         GET /v1/catalog/datacenters
         GET /v1/agent/self
+        GET /v1/agent/version
         GET /v1/agent/members
         GET /v1/internal/tokenless-agents
         GET /v1/acl/token/self
@@ -90,6 +91,8 @@ const ROUTES: &[Routes] = &[
         PUT /v1/acl/token/$TOKEN/clone {}
         DELETE /v1/acl/token/$TOKEN
         GET /v1/acl/policies
+        GET /v1/internal/misread-policies
+        GET /v1/agent/metrics
         PUT /v1/acl/policy {"Name":"$NEW"}
         GET /v1/acl/policy/$POLICY
         PUT /v1/acl/policy/$POLICY {"Name":"renamed"}

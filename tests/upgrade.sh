@@ -221,7 +221,7 @@ scene_rolling() {
   # the directory for writing before it stops. The new binary must still be able to start afterwards.
   for _ in log checkpoint; do
     stop 3
-    expect fails "the cluster version is 4" "$old" $(flags 3)
+    expect fails "the release that the other members are running" "$old" $(flags 3)
     start 3 "$new"
     healthy
     checkpoint_metadata
@@ -267,6 +267,8 @@ scene_mixed_bootstrap() {
   if [[ $(bootstrap_outcome) = *"cluster version 3"* ]]; then
     echo "upgrade: an old-release member reported first"
     begin_writes
+    # Only a member that the new release has bootstrapped has this file. The old release asks to move it.
+    rm -f "$dir/n1/member/snap/db/node.initial"
     roll_back 1
   else
     echo "upgrade: the new-release member reported first"

@@ -32,6 +32,7 @@ fn every_request_to_a_large_state_is_charged_for_its_resource_use() {
 /// leases expired.
 #[test]
 fn leases_have_their_full_ttl_when_a_sealed_shard_is_opened() {
+    let _alone = crate::subject::ONE_AT_A_TIME.lock();
     let mut subject = Subject::<Data>::new();
     subject.apply(&Command::LeaseGrant(LeaseGrant { id: 1, ttl_s: 10 }));
     let machine = &mut subject.machine;
@@ -48,6 +49,7 @@ fn leases_have_their_full_ttl_when_a_sealed_shard_is_opened() {
 /// client from all new shards, although the client was still writing to another shard.
 #[test]
 fn an_online_copy_only_deletes_the_evicted_clients_that_wrote_to_this_shard() {
+    let _alone = crate::subject::ONE_AT_A_TIME.lock();
     let envelope = Envelope { keyspace: KeyspaceId(2), ..Envelope::default() };
     let apply = |machine: &mut Machine<Data>, body| {
         machine.apply(machine.applied().next(), 0, &body, &|| true).unwrap().unwrap();

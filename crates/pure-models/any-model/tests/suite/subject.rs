@@ -22,8 +22,9 @@ const FREE_VISITS: u64 = 512;
 /// rows comes closest to this bound.
 const WORK_PER_STORED_BYTE: u64 = 32;
 
-/// Serializes the tests, because visits are counted process-wide.
-static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+/// Serializes the tests, because visits are counted process-wide. A test that uses a state machine
+/// outside [`for_seeds`] must lock it too.
+pub(crate) static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 /// Runs `test` for each seed, passing the number of rows that its state should have.
 pub(crate) fn for_seeds(seeds: Range<u64>, rows: u64, test: fn(&mut Prng, u64)) {

@@ -105,10 +105,8 @@ fn the_directory_of_release_0_2_is_migrated_only_with_consent() {
 
 fn assert_migrates(release: &str) {
     let folder = &fixtures(release);
-    let dir = directory(&format!("golden-program-{release}"));
-    fs::create_dir_all(&dir).unwrap();
+    let dir = copy_of(release);
     let data = dir.join("data");
-    copy(&folder.join("data"), &data);
     let rejected = run(&["server", "--data-dir", text(&data), CONSUL, &key_flag(folder)]);
     assert!(rejected.code == Some(1) && rejected.err.contains("MIGRATE_DATA"), "{rejected:?}");
     let diff =
@@ -119,10 +117,7 @@ fn assert_migrates(release: &str) {
     let (server, at) = start(folder, &data, &["--migrate-data"]);
     assert!(cli(&at, "upgrade status").ok().starts_with("cluster version 4"));
     drop(server);
-    let (_server, at) = start(folder, &data, &[]);
-    assert!(served(&at, "GET /v1/agent/checks", "").body.contains("service:web"));
-    assert_data(&at);
-    assert_restorable(folder, &dir);
+    assert_whole(folder, &dir);
 }
 
 #[test]
@@ -138,13 +133,22 @@ fn assert_readable(release: &str) {
     if std::env::var_os("MAKE_GOLDEN").is_some() && !folder.exists() {
         make(folder);
     }
+    assert_whole(folder, &copy_of(release));
+}
+
+/// Returns a new directory that contains a copy of the fixture's `data`.
+fn copy_of(release: &str) -> PathBuf {
     let dir = directory(&format!("golden-program-{release}"));
     fs::create_dir_all(&dir).unwrap();
-    copy(&folder.join("data"), &dir.join("data"));
+    copy(&fixtures(release).join("data"), &dir.join("data"));
+    dir
+}
+
+fn assert_whole(folder: &Path, dir: &Path) {
     let (_server, at) = start(folder, &dir.join("data"), &[]);
     assert!(served(&at, "GET /v1/agent/checks", "").body.contains("service:web"));
     assert_data(&at);
-    assert_restorable(folder, &dir);
+    assert_restorable(folder, dir);
 }
 
 fn assert_restorable(folder: &Path, dir: &Path) {

@@ -447,6 +447,17 @@ mod tests {
     use base::limits::{MEMBERS_MAX, REMOVED_MEMBERS_MAX};
     use consensus::kind::ProtocolKind;
 
+    #[test]
+    fn a_late_migration_entry_does_not_end_a_rolling_upgrade() {
+        for (version, expected) in [(Version::V2, Version::V4), (Version::V3, Version::V3)] {
+            let mut metadata = Metadata::default();
+            metadata.apply(Index(1), Some(Change::Bootstrap(own().bootstrap)));
+            metadata.on_supported(own().me, Supported { oldest: version, newest: version });
+            metadata.apply(Index(2), Some(Change::Migrate { from: Version::V2, to: Version::V4 }));
+            assert_eq!(metadata.version(), expected);
+        }
+    }
+
     fn own() -> LocalNode {
         let spec = MemberSpec { name: "a".into(), peer_urls: vec!["http://a:1".into()] };
         let bootstrap = Bootstrap::new("t", ProtocolKind::Raft, &[spec]).unwrap();
